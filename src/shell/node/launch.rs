@@ -23,7 +23,7 @@ use crate::{
     driver::{
         Clock, CommitRecorder, Driver, DriverSettings, Parts, ReplicaSettings,
         held::Held,
-        threads::{obituary, snapshot_report, start_applier, wal_hooks},
+        threads::{panic_reporter, snapshot_report, start_applier, wal_hooks},
         watcher,
     },
     handle::{COMMANDS_WAITING_MAX, NodeHandle, Shared, metrics::Metrics},
@@ -67,7 +67,7 @@ pub fn default_loader() -> Loader {
     Box::new(|_| Err(ClusterError::new(ErrorCode::Configuration, "a simulated node needs `add_database`")))
 }
 
-/// A data directory, and whose it is.
+/// A data directory and its identity.
 pub struct Directory<'a> {
     pub data_dir: &'a Path,
     pub tuning: &'a Tuning,
@@ -110,14 +110,14 @@ pub struct Replicas {
     pub driving: JoinHandle<()>,
 }
 
-/// What a node's disk holds, opened.
+/// A node's opened store and recovered log.
 struct DiskState<S> {
     store: CachingStore<S>,
     writer: WalWriter<OsDisk>,
     recovery: Recovery,
     held: Held,
     map_file: MapFile,
-    room: Arc<DiskSpaceMonitor>,
+    disk_space: Arc<DiskSpaceMonitor>,
 }
 
 impl<S: GraphStore> DiskState<S> {
@@ -132,10 +132,10 @@ impl<S: GraphStore> DiskState<S> {
         let log_dir = data_dir.join("wal");
         let (reserve_bytes, poll_interval) =
             (tuning.log.disk_reserve_bytes, tuning.log.disk_full_poll_interval);
-        let room = Arc::new(DiskSpaceMonitor::new(data_dir.to_path_buf(), reserve_bytes, poll_interval));
+        let disk_space = Arc::new(DiskSpaceMonitor::new(data_dir.to_path_buf(), reserve_bytes, poll_interval));
         // A member with a full disk may be needed.
-        room.use_reserve(first_state::is_there(data_dir)?);
-        let disk = OsDisk::open(&log_dir)?.with_shared_reserve(room.floor());
+        disk_space.use_reserve(first_state::is_marked(data_dir)?);
+        let disk = OsDisk::open(&log_dir)?.with_shared_reserve(disk_space.floor());
         let mut map_file = MapFile::new(data_dir);
         let epoch = |meta: &MetaGroup| meta.state().map.epoch;
         // A state that was fetched from another replica may be older than the file.
@@ -147,7 +147,7 @@ impl<S: GraphStore> DiskState<S> {
         let living = known.as_ref().unwrap_or(&first).state().map.living_at(membership.peer);
         let living = living.map(|(group, _)| group).insert_all();
         let (mut writer, mut recovery) = WalWriter::open_with(disk, options, &living)?;
-        if !first_state::is_there(data_dir)? {
+        if !first_state::is_marked(data_dir)? {
             first_state::begin(&store, &mut writer, membership, &first, first_state::empty)?;
             first_state::mark(data_dir)?;
             let disk = writer.close()?;
@@ -156,7 +156,7 @@ impl<S: GraphStore> DiskState<S> {
         watcher::recovered(&recovery);
         finish_installs(&store, &recovery, &data_dir.join("snapshots"))?;
         let begun = first.state().map.living_at(membership.peer).insert_all();
-        // One that has just joined was told a state that its own replica may not have arrived at.
+        // A node that has just joined was given a state that its own replica may not have reached.
         let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
         let last = stored_meta()?.filter(is_as_late);
         last.iter()
@@ -164,8 +164,8 @@ impl<S: GraphStore> DiskState<S> {
             .map_err(|error| unwritable(data_dir, &error))?;
         let held =
             Held { peer: membership.peer, begun, is_map_latest: last.is_some(), meta: last.unwrap_or(first) };
-        held.forget_ended(&store, &mut writer, &mut recovery)?;
-        Ok(Self { store, writer, recovery, held, room, map_file })
+        held.finish_deletions(&store, &mut writer, &mut recovery)?;
+        Ok(Self { store, writer, recovery, held, disk_space, map_file })
     }
 }
 
@@ -175,7 +175,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
     }
 
     fn launch(self: Box<Self>, node: LaunchContext<'_>) -> Result<Replicas, ClusterError> {
-        let Self { store, mut writer, recovery, held, room, map_file } = *self;
+        let Self { store, mut writer, recovery, held, disk_space, map_file } = *self;
         if let Some(torn) = &recovery.torn {
             tracing::info!(
                 "cut what the last crash left unfinished: {} of the log ends at byte {}",
@@ -231,7 +231,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
 
         let views = Arc::new(KeptViews::default());
         let living = graph_dir::living_nodes(&tuning.store);
-        let applier = start_applier(&store, living, map_file, &views, &shared, &room, &event_sender)?;
+        let applier = start_applier(&store, living, map_file, &views, &shared, &disk_space, &event_sender)?;
         let snapshots_dir = node.data_dir.join("snapshots");
         let mut worker =
             SnapshotWorker::open(snapshots_dir.clone(), reader, Box::new(snapshot_report(&event_sender)))
@@ -242,7 +242,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
                 worker.run(job);
                 true
             },
-            obituary(&event_sender),
+            panic_reporter(&event_sender),
         )
         .map_err(no_thread)?;
         let mut builder = SnapshotBuilder::new(
@@ -256,7 +256,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
                 builder.run(job);
                 true
             },
-            obituary(&event_sender),
+            panic_reporter(&event_sender),
         )
         .map_err(no_thread)?;
 
@@ -270,7 +270,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
             snapshots,
             builder,
             peers: peers.clone(),
-            room,
+            disk_space,
             commands: arriving,
             events,
             settings: DriverSettings {

@@ -32,7 +32,7 @@ pub(crate) struct Monitor {
     channels: Arc<Channels>,
     /// The other members, each with its address.
     probers: BTreeMap<PeerId, (String, Prober)>,
-    /// As last announced.
+    /// The problems last published.
     problems: Vec<HealthProblem>,
 }
 
@@ -127,7 +127,7 @@ impl Monitor {
         let is_among = |problem: &HealthProblem, all: &[HealthProblem]| {
             all.iter().any(|other| other.nodes() == problem.nodes())
         };
-        // Nobody has to listen to events.
+        // There may be no subscriber.
         for problem in before.iter().filter(|problem| !is_among(problem, &self.problems)) {
             tracing::info!("cleared: {problem}");
             let _ = shared.events.send(ClusterEvent::ProblemCleared(problem.clone()));

@@ -55,7 +55,7 @@ impl<'r> ItemReader<'r> {
 }
 
 impl Backup<'_> {
-    /// Tells this backup, at this timestamp, from others.
+    /// Identifies this backup at this timestamp.
     pub fn fingerprint(&self) -> u64 {
         let json = serde_json::to_vec(self.manifest).expect("texts and numbers always become JSON");
         u64::from_le_bytes(*blake3::hash(&json).as_bytes().first_chunk().expect("a hash has 32 bytes"))
@@ -65,7 +65,7 @@ impl Backup<'_> {
         self.positions.iter().map(|position| position.index.0).fold(0, u64::max)
     }
 
-    /// What a control group takes over from it.
+    /// The control group's state for a restore.
     ///
     /// # Errors
     /// If the time anchors are damaged.
@@ -88,7 +88,7 @@ impl Backup<'_> {
     ) -> Result<(), ClusterError> {
         let (mut items, mut page, mut bytes) = (ItemReader::new(self, scratch_dir), Vec::new(), 0);
         for partition in self.partitions() {
-            // The clock, which gives old versions their timestamps, comes behind them.
+            // The clock rows, which give old versions their timestamps, come after the versions.
             let (mut clock, mut has_intents, mut sent) = (BTreeMap::new(), false, Ok(()));
             items.read(partition, &mut |key, value| {
                 Role::of(key, value).map(|role| match role {

@@ -14,17 +14,17 @@ use serde::{Deserialize, Serialize};
 
 use super::{MANIFEST, file_name, unusable, unwritable};
 
-/// Of a backup with partitions above the first feature level: programs that cannot do more refuse it.
+/// The format with partitions above the first feature level. Programs that support only that level refuse it.
 const FORMAT_LEVELS: u32 = 2;
-/// Of one with a number or registers.
-const FORMAT_NUMBERED: u32 = 3;
-/// Of one that names commits or has settings.
+/// The format with a timestamp or registers.
+const FORMAT_TIMESTAMP: u32 = 3;
+/// The format with commit ids or settings.
 const FORMAT_COMMITS: u32 = 4;
-/// Of one with stored numeric ids.
+/// The format with stored numeric ids.
 const FORMAT_IDS: u32 = 5;
 const FORMAT: u32 = 1;
 
-/// What `backup.json` says.
+/// The contents of `backup.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
@@ -32,13 +32,13 @@ pub struct Manifest {
     /// The cluster that was saved.
     pub cluster_id: String,
     pub(crate) replication_factor: u32,
-    /// The backup is what the partitions hold below it. Without it: all they hold.
+    /// The backup's timestamp: it consists of the versions below it. Without one, it consists of all versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) number: Option<u64>,
-    /// The meta group's: indexes, constraints and users. Base64, with their CRC-32 behind them.
+    /// The meta group's registers: indexes, constraints and users. Base64, with a trailing CRC-32.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     registers: Option<String>,
-    /// In order of their numbers.
+    /// In partition order.
     pub partitions: Vec<SavedPartition>,
 }
 
@@ -52,7 +52,7 @@ pub struct SavedPartition {
     pub(crate) index: u64,
     /// Its digest, hex.
     pub digest: String,
-    /// Its feature level. The file says it.
+    /// Its feature level, which is read from the file.
     #[serde(skip)]
     pub(super) level: FeatureLevel,
 }
@@ -80,12 +80,12 @@ impl Manifest {
         Self { format, cluster_id, replication_factor, number: None, registers: None, partitions }
     }
 
-    /// The same with what the meta group has.
+    /// Adds the timestamp and the meta group's registers.
     pub fn with(self, number: Option<u64>, registers: &Registers) -> Self {
         let format = match number {
             _ if registers.need_level_10() => FORMAT_COMMITS,
             None if registers.version() == 0 => FORMAT,
-            _ => FORMAT_NUMBERED,
+            _ => FORMAT_TIMESTAMP,
         };
         let registers = (registers.version() > 0).then(|| {
             let bytes = registers.encode();
@@ -129,10 +129,10 @@ impl Manifest {
         Registers::decode(bytes).filter(|_| crc32fast::hash(bytes).to_le_bytes() == *sum)
     }
 
-    /// Makes a backup complete whose files are durable.
+    /// Writes the manifest, which completes the backup. The partitions' files must be durable.
     ///
     /// # Errors
-    /// Where it cannot be written.
+    /// If it cannot be written.
     pub fn write(&self, dir: &Path) -> Result<(), ClusterError> {
         let path = dir.join(MANIFEST);
         let json = serde_json::to_vec_pretty(self).expect("texts and numbers always become JSON");
@@ -141,10 +141,10 @@ impl Manifest {
         written.map_err(|error| unwritable(&path, &error))
     }
 
-    /// Reads that of a backup.
+    /// Reads a backup's manifest.
     ///
     /// # Errors
-    /// Where there is none, or it is of another format.
+    /// If there is none, or it is of another format.
     pub fn read(dir: &Path) -> Result<Self, ClusterError> {
         let path = dir.join(MANIFEST);
         let bytes = fs::read(&path).map_err(|error| unusable(&path, &error))?;

@@ -6,10 +6,9 @@
 //! BACKUP/backup.json                written last: without it the backup is not complete
 //! ```
 //!
-//! A restore makes the data directory of a new cluster's only node. Others join it like any other cluster, and receive
-//! what they shall hold; so there is one source, and no two nodes can begin with different states. Each partition goes on
-//! at the log position it was saved at: so what the backup holds of positions and requests stays true. With another
-//! number of partitions, the backup is first rewritten (`repartition`).
+//! A restore creates the data directory of a new single-node cluster. Other nodes join it as usual and receive their replicas, so there is
+//! one source, and no two nodes can start with different states. Each partition continues at its saved log position, so the backup's
+//! positions and sessions stay valid. For another partition count, the backup is first rewritten (`repartition`).
 
 mod constraints;
 #[cfg(not(madsim))]
@@ -65,10 +64,10 @@ pub fn file_name(partition: PartitionId) -> String {
     format!("partition-{:05}.snapshot", partition.0)
 }
 
-/// Reads a partition's file to its end, and says what is in it.
+/// Reads a partition's file to its end, and describes it.
 ///
 /// # Errors
-/// Where it cannot be read, is damaged or another partition's.
+/// If it cannot be read, is damaged or another partition's.
 pub fn inspect(dir: &Path, partition: PartitionId) -> Result<SavedPartition, ClusterError> {
     let path = dir.join(file_name(partition));
     let read = || -> Result<_, ImportError> {
@@ -113,7 +112,7 @@ pub fn read_anchors(dir: &Path) -> Result<TimeAnchors, ClusterError> {
     }
 }
 
-/// Verifies the checksums of a partition's file, and finds what a restore at this number leaves out.
+/// Verifies the checksums of a partition's file, and finds what a restore at this timestamp leaves out.
 fn survey(
     path: &Path,
     partition: PartitionId,

@@ -1,12 +1,12 @@
-//! What is left of a cluster that lost a majority of its nodes for good, as a backup.
+//! Disaster recovery: makes a backup from the surviving nodes of a cluster that has permanently lost its majority.
 //!
-//! The data directories that are left are read, never continued: a [`Plan`] says for each partition which of them goes
-//! furthest, and whether anything acknowledged can be missing; carried out, it gives a backup from which a new cluster
-//! begins (`backup`). So nobody votes who may have promised something to a node that comes back after all.
+//! The surviving data directories are only read, never restarted. A [`Plan`] names the most up-to-date copy of each partition, and says
+//! whether acknowledged writes may be missing. Executing it gives a backup for a new cluster (`backup`). So no replica votes again, which
+//! would be unsafe if a lost node came back after all.
 //!
-//! Of the logs that are left, the one with the latest term, and among those the longest, has everything that was committed,
-//! if a majority is left: it could have been elected (Ongaro's thesis, 3.6). All of its entries are applied: the last of
-//! them may never have been acknowledged, which no client can tell from an answer that got lost.
+//! If a majority survives, the log with the latest term, and among those the longest, has every committed entry: its replica could have
+//! been elected (Ongaro's thesis, 3.6). All its entries are applied. The last ones may never have been acknowledged, which a client cannot
+//! tell from a lost response.
 
 mod consistent;
 
@@ -51,7 +51,7 @@ use crate::{
     users::Accounts,
 };
 
-/// As a node has it: for another type of store the whole graph would be compiled again.
+/// The same type as a node's store. Another type would compile the whole graph crate again.
 type Store = CachingStore<TablesStore>;
 
 /// The names of the databases that need plans of their own.
@@ -60,21 +60,21 @@ pub type OtherDatabases = Vec<String>;
 const FORMAT: u32 = 1;
 /// Payload bytes of the log that are read at a time.
 const READ_BYTES: u64 = 4 << 20;
-/// Where logs are applied, beside the backup's files until it is finished.
-const WORKSHOP: &str = "applying";
+/// The directory in which logs are replayed. It is beside the backup's files until that is finished.
+const SCRATCH_DIR: &str = "applying";
 
-/// What a recovery would give, for somebody to look at before it is carried out.
+/// The expected result of a recovery, for an operator to review before it is executed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
     format: u32,
     cluster_id: String,
     replication_factor: u32,
-    /// What is left.
+    /// The surviving data directories.
     directories: Vec<PathBuf>,
-    /// In order of their numbers.
+    /// In partition order.
     pub partitions: Vec<PlannedPartition>,
-    /// What whoever carries it out has to repeat.
+    /// The text that the operator must repeat to execute the plan.
     pub confirm: String,
 }
 
@@ -83,20 +83,20 @@ pub struct Plan {
 #[serde(deny_unknown_fields)]
 pub struct PlannedPartition {
     pub(crate) partition: u32,
-    /// The directory whose copy goes furthest; none where no sound one is left: the partition begins empty.
+    /// The directory with the most up-to-date copy. `None` if no intact copy is left: the partition starts empty.
     pub from: Option<PathBuf>,
     term: u64,
     index: u64,
-    /// Sound copies that are left of voters, …
+    /// The number of intact copies among the voters.
     copies: usize,
-    /// … and how many voters there were.
+    /// The number of voters.
     voters: usize,
-    /// Whether everything that was acknowledged must be there.
+    /// Whether every acknowledged write is guaranteed to be there.
     pub complete: bool,
 }
 
 impl PlannedPartition {
-    /// The same for people.
+    /// A description for the operator.
     pub fn sentence(&self) -> String {
         let Self { partition, term, index, copies, voters, .. } = self;
         match &self.from {
@@ -114,14 +114,14 @@ impl PlannedPartition {
     }
 }
 
-/// A data directory that is left.
+/// A surviving data directory.
 struct Survivor {
     dir: PathBuf,
     _lock: DataDirLock,
     peer: PeerId,
     meta: MetaState,
     directory: Arc<Directory>,
-    /// Those of the meta group.
+    /// The meta group's registers.
     registers: Registers,
     store: Store,
     recovery: Recovery,
@@ -129,7 +129,7 @@ struct Survivor {
 }
 
 impl Survivor {
-    /// Opens a data directory as its node would, which must not run.
+    /// Opens a data directory as its node would. The node must not be running.
     fn open(dir: &Path) -> Result<Self, ClusterError> {
         let identity = Identity::of(dir)?;
         let lock = DataDirLock::acquire(dir)?;
@@ -172,7 +172,7 @@ impl Survivor {
         Ok(())
     }
 
-    /// The committed registers of a further database, if this directory has them.
+    /// The committed registers of a non-default database, if this directory has them.
     fn registers_of(&self, database: DatabaseId) -> Result<Option<Registers>, ClusterError> {
         let group = database.control();
         let Some(mut state) = machine::stored_control(&self.store, group)? else { return Ok(None) };
@@ -194,14 +194,14 @@ impl Survivor {
         Ok(graph::applied(&self.store, group)?.map_or(Index::ZERO, |applied| applied.position.index))
     }
 
-    /// The commit index of its replica of a group, where that is sound.
+    /// The commit index of its replica of a group, if that is intact.
     fn committed(&self, group: GroupId) -> Result<Option<Index>, ClusterError> {
         let Some((replica, log)) = self.sound(group)? else { return Ok(None) };
         let stored = self.commits.get(&group).and_then(|point| point.within(replica, log));
         Ok(Some(self.applied(group)?.max(stored.unwrap_or_default().index)))
     }
 
-    /// Its replica of a group and the end of its log, where nothing of that is damaged.
+    /// Its replica of a group and the recovered log, if both are intact.
     fn sound(&self, group: GroupId) -> Result<Option<(ReplicaId, &RecoveredGroup)>, ClusterError> {
         let replica = self.meta.map.living_at(self.peer).find(|(living, _)| *living == group);
         let Some(((_, replica), recovered)) = replica.zip(self.recovery.groups.get(&group)) else {
@@ -214,7 +214,7 @@ impl Survivor {
         Ok(is_whole.then_some((replica, recovered)))
     }
 
-    /// Hands over a range of entries, a few MiB at a time.
+    /// Reads a range of entries, a few MiB at a time.
     fn read(
         &self,
         group: GroupId,
@@ -242,13 +242,13 @@ impl Survivor {
     }
 }
 
-/// The members of a group as the end of a log has them.
+/// The latest configuration in a group's log.
 fn members(recovered: &RecoveredGroup) -> &Configuration {
     recovered.configurations.last().map_or(&recovered.start.configuration, |entry| &entry.configuration)
 }
 
-/// Whether a majority is among these: then they could have elected whoever has the furthest log, and it would have had
-/// everything. The members at a log's end may not be committed, so that nothing less will do.
+/// Whether these replicas are a quorum, so that they could have elected the most up-to-date one, which has every committed entry. Nothing
+/// less will do, because the log's last configuration may be uncommitted.
 fn is_majority(configuration: &Configuration, left: &[ReplicaId]) -> bool {
     [&configuration.voters, &configuration.outgoing].into_iter().filter(|half| !half.is_empty()).all(|half| {
         let left = half.iter().filter(|voter| left.contains(voter)).count();
@@ -272,7 +272,7 @@ impl Survivors {
         Ok(Self(survivors, DatabaseId::DEFAULT))
     }
 
-    /// What the cluster decided last, as far as it is known here.
+    /// The latest meta state among the survivors.
     fn meta(&self) -> Result<&MetaState, ClusterError> {
         let metas = self.0.iter().map(|survivor| &survivor.meta);
         metas
@@ -385,10 +385,10 @@ fn confirmation(partitions: &[PlannedPartition]) -> String {
     }
 }
 
-/// Looks at the data directories that are left, whose nodes must not run.
+/// Plans a recovery from the surviving data directories, whose nodes must not be running.
 ///
 /// # Errors
-/// Where one cannot be used, or they are of different clusters.
+/// If one cannot be used, or they are of different clusters.
 pub fn plan(directories: &[PathBuf], database: &str) -> Result<(Plan, OtherDatabases), ClusterError> {
     let absolute = |dir: &PathBuf| {
         let failed = |problem: String| {
@@ -418,7 +418,7 @@ impl Plan {
     /// Reads a plan that was written as JSON.
     ///
     /// # Errors
-    /// Where the file is none.
+    /// If the file is not a plan.
     pub fn read(path: &Path) -> Result<Self, ClusterError> {
         let failed =
             |problem: String| ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()));
@@ -436,14 +436,14 @@ impl Plan {
         Ok(survivors)
     }
 
-    /// Makes a backup of what is left. `progress` hears of each partition.
+    /// Makes a backup from the survivors. `progress` is called for each partition.
     ///
     /// # Errors
-    /// Where the directories are not as they were when it was made, or the backup cannot be written.
+    /// If the directories have changed since the plan was made, or the backup cannot be written.
     pub fn carry_out(&self, backup: &Path, progress: impl Fn()) -> Result<(), ClusterError> {
         let survivors = self.survivors()?;
         let unfinished = Unfinished::begin(backup)?;
-        let workbench = Workbench::open(unfinished.path())?;
+        let scratch = ScratchStore::open(unfinished.path())?;
         let (mut saved, mut next_id) = (BTreeMap::new(), None);
         // Lost partitions come last, because they continue from the highest serial number of the others.
         let (lost, left): (Vec<_>, Vec<_>) =
@@ -454,12 +454,12 @@ impl Plan {
             let source =
                 survivor.map_or(Source::Lost { next_id }, |it| Source::Log(it, Index(planned.index)));
             let (file, store) =
-                save(survivors.layout(), partition, source, &workbench.store, unfinished.path())?;
+                save(survivors.layout(), partition, source, &scratch.store, unfinished.path())?;
             next_id = next_id.max(numeric_id::next_of(store, survivors.group(partition))?);
             saved.insert(planned.partition, file);
             progress();
         }
-        workbench.remove()?;
+        scratch.remove()?;
         Manifest::new(self.cluster_id.clone(), self.replication_factor, saved.into_values().collect())
             .with(None, &survivors.registers()?)
             .write(unfinished.path())?;
@@ -468,14 +468,14 @@ impl Plan {
 }
 
 /// A temporary store in which logs are applied, so that the survivors' stores stay as they are.
-struct Workbench {
+struct ScratchStore {
     dir: PathBuf,
     store: Store,
 }
 
-impl Workbench {
+impl ScratchStore {
     fn open(backup: &Path) -> Result<Self, ClusterError> {
-        let dir = backup.join(WORKSHOP);
+        let dir = backup.join(SCRATCH_DIR);
         Ok(Self { store: CachingStore::new(TablesStore::open(&dir, &TablesOptions::default())?), dir })
     }
 
@@ -487,7 +487,7 @@ impl Workbench {
     }
 }
 
-/// What is left of a partition.
+/// The source of a partition's recovered state.
 #[derive(Clone, Copy)]
 enum Source<'a> {
     /// A survivor's state, with its log applied up to this index.
@@ -501,7 +501,7 @@ fn save<'a>(
     layout: LayoutId,
     partition: PartitionId,
     source: Source<'a>,
-    workbench: &'a Store,
+    scratch: &'a Store,
     dir: &Path,
 ) -> Result<(SavedPartition, &'a Store), ClusterError> {
     let (group, path) = (layout.group(partition.group()), dir.join(file_name(partition)));
@@ -513,8 +513,8 @@ fn save<'a>(
             let (applied, _) = write(&survivor.store)?;
             if applied < last {
                 let mut file = fs::File::open(&path).map_err(|error| failed(error.to_string()))?;
-                snapshot::import(workbench, group, &mut file).map_err(|error| failed(error.to_string()))?;
-                let mut machine = Machine::open(group, workbench.clone())?;
+                snapshot::import(scratch, group, &mut file).map_err(|error| failed(error.to_string()))?;
+                let mut machine = Machine::open(group, scratch.clone())?;
                 survivor.read(group, applied.next()..=last, |mut entries| {
                     while !entries.is_empty() {
                         let (applied, _) = machine.apply(entries, |_, _| ())?;
@@ -522,8 +522,8 @@ fn save<'a>(
                     }
                     Ok(())
                 })?;
-                write(workbench)?;
-                workbench
+                write(scratch)?;
+                scratch
             } else {
                 &survivor.store
             }
@@ -534,9 +534,9 @@ fn save<'a>(
                 None if layout.is_genesis() => FeatureLevel::FIRST,
                 None => machine::FOUNDING_LEVEL,
             };
-            GraphMachine::create_with_next_id(workbench, group, GENESIS, level, next_id)?;
-            write(workbench)?;
-            workbench
+            GraphMachine::create_with_next_id(scratch, group, GENESIS, level, next_id)?;
+            write(scratch)?;
+            scratch
         }
     };
     if !layout.is_genesis() {
@@ -566,10 +566,10 @@ mod tests {
         let complete = |voters, left| is_majority(&of(voters), &replicas(left));
         assert!(complete(1..=3, 1..=2) && !complete(1..=3, 1..=1));
         assert!(complete(1..=5, 1..=3) && !complete(1..=5, 1..=2));
-        // That there are four may be known to these two alone: the others may have gone on as three.
+        // Only these two may know that there are four voters: the others may have continued as three.
         assert!(complete(1..=4, 1..=3) && !complete(1..=4, 1..=2));
         assert!(complete(1..=1, 1..=1) && !complete(1..=3, 4..=6));
-        // Both halves of a change that is under way decide.
+        // A joint configuration needs a majority of both halves.
         let joint = Configuration { outgoing: replicas(3..=5), ..of(1..=3) };
         assert!(is_majority(&joint, &replicas(2..=4)));
         assert!(!is_majority(&joint, &replicas(1..=3)));

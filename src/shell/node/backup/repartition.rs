@@ -106,10 +106,10 @@ fn residue_class(class: u32, classes: u32, partitions: u32) -> impl Iterator<Ite
     (class..partitions).step_by(classes as usize).map(PartitionId)
 }
 
-/// At one log index the clock changes before a version is written.
+/// At the same log index, a clock change sorts before a version.
 const CLOCK_FIRST: [u8; 1] = [0];
 const VERSION_SECOND: [u8; 1] = [1];
-/// The log index and one of those, before an item's own key.
+/// The length of the sort prefix before an item's key: the log index and one of those bytes.
 const ORDER_BYTES: usize = 9;
 
 struct Rewrite<'r> {
@@ -118,7 +118,7 @@ struct Rewrite<'r> {
     shape: Shape,
     writer: BackupWriter,
     history: HistoryDigest,
-    /// The latest that any partition knows: their version and row.
+    /// The version and row of the latest constraints in any partition.
     constraints: Option<(u64, Vec<u8>)>,
     /// The names of the users who have written, by their keys in group 0.
     users: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -229,7 +229,7 @@ impl Rewrite<'_> {
         }
         let partitions = writer.finish(backup.progress)?.partitions;
         let Manifest { cluster_id, replication_factor, .. } = backup.manifest;
-        // It has no number: the cut is made.
+        // The manifest needs no timestamp, because the cut is already applied.
         let manifest =
             Manifest::new(cluster_id.clone(), *replication_factor, partitions).with(None, &backup.registers);
         Ok(Rewritten { manifest, history, shape })

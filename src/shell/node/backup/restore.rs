@@ -48,7 +48,7 @@ pub struct FirstNode<'a> {
     pub id: &'a NodeId,
     pub address: &'a str,
     pub data_dir: &'a Path,
-    /// Without it, that of the backup.
+    /// Defaults to that of the backup.
     pub replication_factor: Option<u32>,
     pub tuning: &'a Tuning,
     pub max_feature_level: FeatureLevel,
@@ -73,9 +73,9 @@ pub struct Backup<'a> {
     /// One for each partition.
     pub(super) cuts: Vec<Cut>,
     pub(super) positions: Vec<Position>,
-    /// Those of the new cluster.
+    /// The registers of the new cluster.
     pub(super) registers: Registers,
-    /// Hears of each step: see [`Backup::steps`].
+    /// Called after each step: see [`Backup::steps`].
     pub(super) progress: &'a dyn Fn(),
 }
 
@@ -87,11 +87,11 @@ impl<'a> Backup<'a> {
         2 * manifest.partitions.len() as u64 + repartitioning.map_or(0, |new| 4 * u64::from(new.partitions))
     }
 
-    /// Reads all of a backup once: a damaged one is refused before anything begins with it. Each partition is read a
-    /// second time when it is restored, which also checks its blocks.
+    /// Reads the whole backup once, so that a damaged one is refused before the restore starts. Each partition is read a second time when
+    /// it is restored, which also checks its blocks.
     ///
     /// # Errors
-    /// Where a file is missing, damaged, or not the one that was saved.
+    /// If a file is missing, damaged, or not the one that was saved.
     pub fn check(
         dir: &'a Path,
         manifest: &'a Manifest,
@@ -134,11 +134,11 @@ impl<'a> Backup<'a> {
         Ok(Self { dir, manifest, level, cuts, positions, registers, progress })
     }
 
-    /// Makes the data directory of a new cluster's first node, which holds everything of the backup. No node
-    /// starts with a part of it. After repartitioning it returns the history, which was read back and compared.
+    /// Creates the data directory of a new cluster's first node from the whole backup. No node can start on a partial restore. After
+    /// repartitioning it returns the history's digest, which was read back and compared.
     ///
     /// # Errors
-    /// Where the directory is not empty or cannot be written, or the backup cannot be read any more.
+    /// If the directory is not empty or cannot be written, or the backup cannot be read any more.
     #[cfg(not(madsim))]
     pub fn restore(
         &self,
@@ -162,7 +162,7 @@ impl<'a> Backup<'a> {
             }
         };
         first_state::mark(unfinished.path())?;
-        // A log without an identity is refused: nothing can begin on a part of this.
+        // A log without an identity is refused, so no node can start on a partial restore.
         unfinished.finish(Some("wal"), identity::FILE)?;
         Ok(history)
     }
@@ -205,7 +205,7 @@ impl<'a> Backup<'a> {
     ) -> Result<CachingStore<TablesStore>, ClusterError> {
         let open_store = || {
             self.ingest(node.data_dir, &node.tuning.store)?;
-            // As a node has it: for another type of store the whole graph would be compiled again.
+            // The same type as a node's store. Another type would compile the whole graph crate again.
             Ok(CachingStore::new(graph_dir::open(node.data_dir, &node.tuning.store)?))
         };
         self.found(node, inheritance, open_store, |partition| self.is_ingestible(partition))
@@ -244,9 +244,9 @@ impl<'a> Backup<'a> {
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
         let (mut writer, _) = WalWriter::open(OsDisk::open(&data_dir.join("wal"))?, options)?;
         let catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
-        let numbers = self.last_timestamp().max(inheritance.timestamp);
+        let last_timestamp = self.last_timestamp().max(inheritance.timestamp);
         let first = MetaGroup::new(membership.first_state()?.into_state(), level)
-            .with(numbers, registers)
+            .with(last_timestamp, registers)
             .with_anchors(&inheritance.anchors);
         first_state::begin(&store, &mut writer, membership, &first, |store, partition| {
             if !is_in_store(partition) {

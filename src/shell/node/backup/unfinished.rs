@@ -1,4 +1,4 @@
-//! A backup or data directory while it is written.
+//! Creates a backup or a data directory atomically, by staging its files.
 
 use std::{
     ffi::OsStr,
@@ -12,13 +12,13 @@ use kotoba_storage::wal::{DataDirLock, LOCK_FILE};
 
 use super::unwritable;
 
-/// Where a directory's files are until all of them are there.
+/// The staging subdirectory.
 const UNFINISHED: &str = "unfinished";
 
-/// A directory that is filled as a whole: its files come to their place when all are there, and last of all the one
-/// without which the others are nothing. Until then nobody else can use it.
+/// A locked directory whose files are staged, and moved into place once all are written. The file that makes the others valid is moved
+/// last.
 ///
-/// Nothing is built beside it: it may be a mount point, or have a name that leads elsewhere.
+/// The staging directory is inside it, not beside it: the target may be a mount point or a symbolic link.
 #[derive(Debug)]
 pub struct Unfinished {
     target: PathBuf,
@@ -27,14 +27,14 @@ pub struct Unfinished {
 }
 
 impl Unfinished {
-    /// Begins to fill a directory that is empty or does not exist. What an earlier attempt left in it is removed.
+    /// Starts staging in a directory that is empty or does not exist. The leftovers of an earlier attempt are removed.
     ///
     /// # Errors
-    /// Where there is anything else in it, it is in use, or it cannot be written.
+    /// If there is anything else in it, it is in use, or it cannot be written.
     pub fn begin(target: &Path) -> Result<Self, ClusterError> {
         let failed = |error: io::Error| unwritable(target, &error);
         fs::create_private_dir(target).map_err(failed)?;
-        // Before a lock is put into what is somebody's, and once more when nobody else can begin there.
+        // Check before putting a lock file into a directory in use, and again under the lock.
         check_empty(target)?;
         let lock = DataDirLock::acquire(target)?;
         check_empty(target)?;
@@ -47,21 +47,21 @@ impl Unfinished {
         Ok(Self { target: target.into(), path, _lock: lock })
     }
 
-    /// Where its files go until it is finished.
+    /// The staging directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Puts the files, which must be durable, in their place, in this order: `first`, all others, `last`.
+    /// Moves the files, which must be durable, into place in this order: `first`, all others, `last`.
     ///
     /// # Errors
-    /// Where that cannot be done: the directory is then of no use.
+    /// If a move fails, which leaves the directory unusable.
     pub fn finish(self, first: Option<&str>, last: &str) -> Result<(), ClusterError> {
         let staged = self.path.clone();
         self.finish_from(&staged, first, last)
     }
 
-    /// The same for the files of a folder within [`Self::path`].
+    /// Like [`Self::finish`], for the files of a folder within [`Self::path`].
     ///
     /// # Errors
     /// Like [`Self::finish`].
@@ -93,12 +93,12 @@ impl Unfinished {
 }
 
 impl Drop for Unfinished {
-    /// What was not finished is no use to anybody, and takes room.
+    /// Removes the staged files of an unfinished attempt.
     fn drop(&mut self) {
-        // Where it cannot be removed the next attempt says why.
+        // If this fails, the next attempt reports why.
         let _ = std::fs::remove_dir_all(&self.path);
         let _ = std::fs::remove_file(self.target.join(LOCK_FILE));
-        // Which only an empty one lets happen.
+        // This succeeds only if the directory is empty.
         let _ = std::fs::remove_dir(&self.target);
     }
 }

@@ -29,7 +29,7 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// The group that holds a node and the edges that leave it.
+    /// The group that holds a node and its outgoing edges.
     pub fn group_of(&self, node: Cid) -> GroupId {
         partition_of(&node.to_bytes(), self.partitions).group()
     }

@@ -1,4 +1,4 @@
-//! What a node that is in no cluster yet does about it: a pure function of what it knows.
+//! The bootstrap decision of a node, as a pure function of its configuration and its peers' hellos.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,24 +14,24 @@ use crate::{
     peers::{GoneReason, HelloError, PeerCluster, PeerHello},
 };
 
-/// What the node's operator told it.
+/// The operator's bootstrap configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Where other nodes reach this one, `HOST:PORT`.
+    /// This node's advertised address, `HOST:PORT`.
     pub(crate) address: String,
     /// The other nodes' addresses, sorted.
     peers: Vec<String>,
-    /// Who is expected where, as far as that was told.
+    /// The expected node at each address, where that is configured.
     expected: BTreeMap<String, NodeId>,
-    /// Partitions of a cluster to begin.
+    /// The partition count of a new cluster.
     pub(crate) partition_count: u32,
-    /// Replication factor of a cluster to begin.
+    /// The replication factor of a new cluster.
     pub(crate) replication_factor: u32,
-    /// It joins as one, and begins no cluster.
+    /// The node joins as a tie-breaker, and founds no cluster.
     pub is_tie_breaker: bool,
-    /// The system has not just chosen its port, so a cluster may know its address.
+    /// The port is not ephemeral, so a cluster may know this address.
     pub has_fixed_port: bool,
-    /// Why it may only join a cluster that exists.
+    /// Why the node may only join an existing cluster.
     pub founding_refusal: Option<String>,
     /// Its peers are members of a cluster that have dialled it, so it founds none.
     is_claimed: bool,
@@ -60,7 +60,7 @@ impl Plan {
         }
     }
 
-    /// Takes the members that have dialled this node for its peers. Returns whether any is new.
+    /// Adds the members that have dialled this node to its peers. Returns whether any is new.
     pub(crate) fn add_claimants<'a>(&mut self, addresses: impl IntoIterator<Item = &'a String>) -> bool {
         let known = self.peers.len();
         self.peers.extend(addresses.into_iter().filter(|address| **address != self.address).cloned());
@@ -70,7 +70,7 @@ impl Plan {
         self.peers.len() > known
     }
 
-    /// Also says who is expected at which address.
+    /// Sets the expected node at each address.
     #[must_use]
     pub fn expecting(mut self, nodes: impl IntoIterator<Item = (String, NodeId)>) -> Self {
         self.expected = nodes.into_iter().insert_all();
@@ -82,8 +82,8 @@ impl Plan {
         &self.peers
     }
 
-    /// The addresses of all nodes, sorted: what has to be the same on each of them. A tie-breaker leaves its own out, so that
-    /// nobody begins a cluster with it.
+    /// The addresses of all nodes, sorted, which must be the same on each of them. A tie-breaker leaves its own out, so that no cluster is
+    /// founded with it.
     pub fn addresses(&self) -> Vec<String> {
         let mut addresses = self.peers.clone();
         if !self.is_tie_breaker {
@@ -94,34 +94,29 @@ impl Plan {
     }
 }
 
-/// Who this node is.
+/// This node's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Own {
-    /// Its name.
+pub(crate) struct LocalNode {
     pub(crate) node_id: NodeId,
-    /// Its data directory.
     pub(crate) incarnation: Incarnation,
 }
 
-/// What came back from an address.
+/// The result of a handshake with an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// A node introduced itself.
     Hello(PeerHello),
-    /// Something there is not understood.
+    /// The response is not a valid hello.
     NotUnderstood(HelloError),
-    /// A node does not talk to this one.
+    /// The node refuses this one.
     Refused(Reason),
-    /// Nobody answered, for this reason.
+    /// There was no response, for this reason.
     Silent(String),
 }
 
 /// Why the node waits, or gives up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
-    /// Which error it is, or would be.
     pub(crate) code: ErrorCode,
-    /// What is the matter, and where.
     pub(crate) what: String,
 }
 
@@ -147,24 +142,23 @@ impl From<Reason> for ClusterError {
     }
 }
 
-/// What to do now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// Begin this cluster: everybody needed agrees on it.
+    /// Found this cluster: all its nodes agree on it.
     Found(Genesis),
-    /// A peer has begun this cluster already, with this node among its first members.
+    /// A peer has already founded this cluster, with this node among its first members.
     Adopt(Genesis),
-    /// There is a cluster that this directory is not of: ask it to be let in. Where the node was a member
-    /// with another directory, this one takes its place.
+    /// Request to join a cluster that this directory is not a member of. If the node was a member with another directory, this one replaces
+    /// it.
     Join(Genesis),
-    /// Ask again later.
+    /// Retry later.
     Wait(Vec<Reason>),
-    /// No waiting helps.
+    /// Fail, because retrying cannot help.
     Refuse(Reason),
 }
 
 /// Decides. `answers` holds one answer for each of [`Plan::peers`].
-pub(crate) fn decide(own: &Own, plan: &Plan, answers: &BTreeMap<String, Answer>) -> Decision {
+pub(crate) fn decide(own: &LocalNode, plan: &Plan, answers: &BTreeMap<String, Answer>) -> Decision {
     let hellos = || {
         answers.values().filter_map(|answer| match answer {
             Answer::Hello(hello) => Some(hello),
@@ -219,8 +213,8 @@ pub(crate) fn decide(own: &Own, plan: &Plan, answers: &BTreeMap<String, Answer>)
     if reasons.is_empty() { found(plan, members) } else { Decision::Wait(reasons) }
 }
 
-/// There is a cluster: is this directory one of its first members, or has it to be let in?
-fn enter(own: &Own, genesis: &Genesis) -> Decision {
+/// Adopts an existing cluster if this directory is one of its first members, and otherwise joins it.
+fn enter(own: &LocalNode, genesis: &Genesis) -> Decision {
     if genesis.members.iter().any(|member| member.incarnation == own.incarnation) {
         Decision::Adopt(genesis.clone())
     } else {
@@ -228,8 +222,8 @@ fn enter(own: &Own, genesis: &Genesis) -> Decision {
     }
 }
 
-/// The member that waits at an address, where it agrees with this node on everything.
-fn accept(own: &Own, plan: &Plan, address: &str, answer: Option<&Answer>) -> Result<GenesisMember, Reason> {
+/// The founding member at an address, if its configuration matches this node's.
+fn accept(own: &LocalNode, plan: &Plan, address: &str, answer: Option<&Answer>) -> Result<GenesisMember, Reason> {
     let hello = match answer {
         Some(Answer::Hello(hello)) => hello,
         Some(Answer::NotUnderstood(error)) => {
@@ -294,19 +288,19 @@ fn found(plan: &Plan, mut members: Vec<GenesisMember>) -> Decision {
     }
 }
 
-/// What a node that is in a cluster already does.
+/// The decision of a node that is already in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Resumption {
-    /// Go on; these things are odd, and said.
-    Go(Vec<Reason>),
+    /// Continue, and log these warnings.
+    Continue(Vec<Reason>),
     /// This directory must not run here.
     Refuse(Reason),
 }
 
-/// Decides whether a directory with a cluster goes on. `answers` are those of the plan's peers and
-/// of the members that the directory began with, as far as they were asked.
+/// Decides whether a directory that has a cluster may run. `answers` are those of the plan's peers and of the directory's initial members,
+/// as far as they were contacted.
 pub(crate) fn resume(
-    own: &Own,
+    own: &LocalNode,
     membership: &Membership,
     plan: &Plan,
     answers: &BTreeMap<String, Answer>,
@@ -317,7 +311,7 @@ pub(crate) fn resume(
         let hello = match answer {
             Answer::Hello(hello) => hello,
             Answer::Refused(reason) => match GoneReason::of_code(reason.code) {
-                Some(gone) => return Resumption::Refuse(told_gone(own, gone, address)),
+                Some(gone) => return Resumption::Refuse(gone_reason(own, gone, address)),
                 None => continue,
             },
             Answer::NotUnderstood(_) | Answer::Silent(_) => continue,
@@ -331,9 +325,9 @@ pub(crate) fn resume(
             others.insert(address, cluster.cluster_id);
             continue;
         }
-        // Numbers rise: the directory with the larger one took the place of the other.
+        // Peer ids increase, so the directory with the higher one has replaced the other.
         if hello.node_id == own.node_id && cluster.peer > membership.peer {
-            return Resumption::Refuse(told_gone(own, GoneReason::Replaced, address));
+            return Resumption::Refuse(gone_reason(own, GoneReason::Replaced, address));
         }
         any_of_ours = true;
     }
@@ -346,16 +340,16 @@ pub(crate) fn resume(
             Resumption::Refuse(Reason::new(ErrorCode::DataDirOfOtherCluster, what))
         }
         Some(_) | None => {
-            let odd = |(address, theirs): (&&str, &ClusterId)| {
+            let warning = |(address, theirs): (&&str, &ClusterId)| {
                 let what = format!("the node at {address} is in cluster {theirs}, this node in {ours}");
                 Reason::new(ErrorCode::PeerOfOtherCluster, what)
             };
-            Resumption::Go(others.iter().map(odd).collect())
+            Resumption::Continue(others.iter().map(warning).collect())
         }
     }
 }
 
-fn told_gone(own: &Own, reason: GoneReason, address: &str) -> Reason {
+fn gone_reason(own: &LocalNode, reason: GoneReason, address: &str) -> Reason {
     Reason::of(&reason.error(&own.node_id, &format!("the node at {address}")))
 }
 

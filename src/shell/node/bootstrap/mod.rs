@@ -1,43 +1,36 @@
-//! How a node comes to its cluster.
+//! Cluster bootstrap: how a node founds, joins or resumes its cluster.
 //!
-//! A cluster begins without a leader: each of its first nodes gathers the same facts and computes
-//! the same first state from them (`decide`). The facts are the (id, address, data directory) of
-//! every node that was named, and a node begins a cluster only when **every** one of them answered
-//! that it is in none and was told the same addresses, partitions and replication factor.
+//! Bootstrap has no leader: each founder collects the same facts and computes the same initial state from them (`decide`). The facts are
+//! the id, address and data directory of every listed node. A node founds a cluster only when **every** one of them has responded that it
+//! is in none, and has the same addresses, partition count and replication factor.
 //!
 //! # Why two clusters never serve
 //!
-//! 1. *An answer binds.* A data directory's [`Incarnation`] is on
-//!    disk before the first introduction is answered, so whoever answers twice under one
-//!    incarnation is the same directory, whatever crashed between.
-//! 2. *A directory enters one cluster for ever.* The cluster is on disk before
-//!    [`run`] returns, and nothing starts a group before that; a directory with a cluster never
-//!    decides again.
-//! 3. *Any two sets overlap in a majority.* All who begin a cluster begin it with the same set of
-//!    addresses, so two different first states (possible only where a directory was wiped between
-//!    two of its answers) have the same number of nodes at the same addresses. A majority of the
-//!    one and a majority of the other share an address, whose node is, by 2, in one of them only:
-//!    at most one of the two can ever elect a leader. The nodes of the other say so and wait.
-//! 4. *A wiped node neither votes nor counts.* Its incarnation is not among those of the cluster's first
-//!    members, so it asks the meta group's leader to be let in, like any new node, and becomes a new peer
-//!    with new replicas. If no majority of the others is left, nobody lets it in, which is right:
-//!    what was lost with its disk may have been the only other copy.
+//! 1. *A hello is binding.* A data directory's [`Incarnation`] is durable before the first handshake, so two hellos with one incarnation
+//!    come from the same directory, even across crashes.
+//! 2. *A directory enters only one cluster.* The cluster is durable before [`run`] returns, and no group starts before that. A directory
+//!    with a cluster never decides again.
+//! 3. *Majorities intersect.* All founders use the same set of addresses, so two different initial states (possible only if a directory was
+//!    wiped between two hellos) have the same number of nodes at the same addresses. Their majorities share an address, whose node is, by
+//!    2, in only one of them. So at most one of the two can ever elect a leader. The nodes of the other report that and wait.
+//! 4. *A wiped node neither votes nor counts.* Its incarnation is not among the cluster's first members, so it asks the meta group's leader
+//!    to join, like any new node, and becomes a new peer with new replicas. Without a majority of the others it cannot join, which is
+//!    correct: its lost disk may have held the only other copy.
 //!
-//! A node without peers has nobody to ask, and may be the emptied founder of a cluster that has grown: see [`standalone`].
+//! A node without peers has no one to contact, and may be the wiped founder of a cluster that has grown: see [`standalone`].
 //!
 //! # Crash points
 //!
 //! | crash after | the next start finds | and |
 //! |---|---|---|
-//! | creating the directory | no identity | draws one; nobody heard of the earlier |
+//! | creating the directory | no identity | generates one; no peer saw the earlier |
 //! | writing the identity | no cluster | decides again, with the same incarnation |
-//! | some peers began the cluster | their introduction names this directory | adopts their genesis |
-//! | writing the cluster | the cluster | goes on, asks nobody |
-//! | being let in, before writing it | no cluster | asks again; the answer is the same |
+//! | some peers founded the cluster | their hello names this directory | adopts their genesis |
+//! | writing the cluster | the cluster | resumes without waiting |
+//! | joining, before writing that | no cluster | asks again, and gets the same response |
 //!
-//! A directory that has a cluster begins none and waits for nobody: members and their addresses
-//! come from the meta group. It asks once, at the addresses of `--peers` and of the members it
-//! began with, whether it is where its operator thinks it is (`resume`).
+//! A directory that has a cluster founds none and waits for no one: members and their addresses come from the meta group. It checks once,
+//! at the addresses of `--peers` and of its initial members, that it is in the cluster that its operator expects (`resume`).
 
 mod decision;
 pub mod standalone;
@@ -59,7 +52,7 @@ use tokio::{
 use tonic::Status;
 
 pub use decision::Plan;
-pub(crate) use decision::{Answer, Decision, Own, Reason, Resumption, decide, resume};
+pub(crate) use decision::{Answer, Decision, LocalNode, Reason, Resumption, decide, resume};
 use kotoba_consensus::raft::PeerId;
 use kotoba_placement::{ClusterId, Incarnation, MetaGroup, NodeId, PeerIdExt as _};
 use kotoba_rpc::{
@@ -82,33 +75,32 @@ use super::{
     peers::{Claims, GoneReason, LocalHello, PROTOCOL_VERSION, PeerHello},
 };
 
-/// The pause between two rounds of questions.
+/// The pause between two handshake rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 
 /// The role by which a joining node asks to be a tie-breaker: to hold no partition.
 pub const TIE_BREAKER: v1::MemberRole = v1::MemberRole::Drained;
 
-/// How the node came to its cluster. Which one it is says its identity.
+/// How the node entered its cluster. Its identity says which cluster that is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It was in one already.
     Resumed,
     /// It is one of the first members, and its groups begin at genesis.
     Founded,
-    /// It was let into a cluster that was there; its groups begin empty and receive a snapshot.
+    /// It has joined an existing cluster. Its groups start empty and receive a snapshot.
     Joined,
 }
 
-/// How to reach others.
+/// The settings for connecting to other nodes.
 #[derive(Clone, Debug)]
 pub struct Connector {
-    /// Certificates, where connections are encrypted.
+    /// Certificates, if connections are encrypted.
     pub tls: Option<Tls>,
     /// Adds the cluster secret to calls.
     pub signature: Signature,
-    /// Time-outs.
     pub network: NetworkTuning,
-    /// Shown to a cluster that asks for a credential before it lets an emptied member back in.
+    /// Presented to a cluster that requires credentials before it readmits a wiped member.
     pub admin: Option<Credentials>,
 }
 
@@ -120,19 +112,18 @@ impl Connector {
         }
     }
 
-    /// Time for one question and its answer, a connection included.
-    fn patience(&self) -> Duration {
+    /// The timeout of one request, including the connection.
+    fn rpc_timeout(&self) -> Duration {
         self.network.connect_timeout * 2
     }
 }
 
-/// Brings the node into its cluster, however long that takes; `waiting` says for whom and why.
-/// Meanwhile this node's own server has to answer introductions with `hello`, which is kept up to
-/// date. What `identity` says afterwards is durable.
+/// Brings the node into its cluster, however long that takes. `waiting` reports what it waits for. Meanwhile the node's own server must
+/// serve handshakes with `hello`, which is kept up to date. `identity` is durable afterwards.
 ///
 /// # Errors
-/// Where no waiting helps: the data directory cannot be written, another node runs under this
-/// one's id, or the cluster cannot begin as it was told. Nothing is served.
+/// If retrying cannot help: the data directory cannot be written, another node runs under this one's id, or the configured cluster is
+/// invalid. Nothing is served.
 pub async fn run(
     identity: &mut Identity,
     plan: &Plan,
@@ -157,15 +148,15 @@ pub async fn run(
         return Err(ClusterError::new(ErrorCode::Configuration, what));
     }
     hello.update(identity);
-    tell(waiting, Vec::new());
+    report_waiting(waiting, Vec::new());
     Ok(outcome)
 }
 
-/// Asks once, at these addresses, whether this directory still counts, runs nowhere else, and
-/// belongs to the cluster of those it was told of. Silence is no objection.
+/// Checks once, at these addresses, that this directory is still a member, runs nowhere else, and is in the same cluster as its configured
+/// peers. Unreachable nodes are ignored.
 ///
 /// # Errors
-/// Where it must not run here.
+/// If the directory must not run here.
 pub async fn come_back(
     identity: &Identity,
     membership: &Membership,
@@ -174,13 +165,13 @@ pub async fn come_back(
     connector: &Connector,
     addresses: impl IntoIterator<Item = &str>,
 ) -> Result<(), ClusterError> {
-    let own = Own { node_id: identity.node_id().clone(), incarnation: identity.incarnation() };
+    let own = LocalNode { node_id: identity.node_id().clone(), incarnation: identity.incarnation() };
     let asked: BTreeSet<&str> = addresses.into_iter().filter(|address| *address != plan.address).insert_all();
-    let answers = Rounds::new(asked, connector).ask_all(hello).await;
+    let answers = Handshakes::new(asked, connector).run_round(hello).await;
     match resume(&own, membership, plan, &answers) {
-        Resumption::Go(doubts) => {
-            for doubt in doubts {
-                tracing::warn!("{doubt}");
+        Resumption::Continue(warnings) => {
+            for warning in warnings {
+                tracing::warn!("{warning}");
             }
             Ok(())
         }
@@ -196,19 +187,19 @@ async fn enter(
     claims: Claims,
     waiting: &watch::Sender<Vec<String>>,
 ) -> Result<Outcome, ClusterError> {
-    let own = Own { node_id: identity.node_id().clone(), incarnation: identity.incarnation() };
+    let own = LocalNode { node_id: identity.node_id().clone(), incarnation: identity.incarnation() };
     let (is_standalone, plan) = (plan.peers().is_empty(), &mut plan.clone());
-    // Anybody may have claimed a node without peers, so it shows no password.
+    // Anyone may have claimed a node without peers, so it sends no password.
     let mut admin = connector.admin.clone().filter(|_| !is_standalone);
     if is_standalone && plan.has_fixed_port {
         standalone::listen(claims.clone(), &connector.network).await;
     }
-    let mut rounds = Rounds::new(plan.peers().iter().map(String::as_str), connector);
+    let mut handshakes = Handshakes::new(plan.peers().iter().map(String::as_str), connector);
     loop {
         if is_standalone && plan.add_claimants(claims.borrow().keys()) {
-            rounds = Rounds::new(plan.peers().iter().map(String::as_str), connector);
+            handshakes = Handshakes::new(plan.peers().iter().map(String::as_str), connector);
         }
-        let answers = rounds.ask_all(hello).await;
+        let answers = handshakes.run_round(hello).await;
         let reasons = match decide(&own, plan, &answers) {
             Decision::Found(genesis) | Decision::Adopt(genesis) => {
                 if is_standalone {
@@ -230,66 +221,66 @@ async fn enter(
             Decision::Wait(reasons) => reasons,
             Decision::Refuse(reason) => return Err(reason.into()),
         };
-        tell(waiting, reasons.iter().map(ToString::to_string).collect());
+        report_waiting(waiting, reasons.iter().map(ToString::to_string).collect());
         sleep(ROUND_PAUSE).await;
     }
 }
 
-/// Says for whom the node waits, once per change.
-fn tell(waiting: &watch::Sender<Vec<String>>, reasons: Vec<String>) {
-    waiting.send_if_modified(|told| {
-        if *told == reasons {
+/// Publishes and logs what the node waits for, once per change.
+fn report_waiting(waiting: &watch::Sender<Vec<String>>, reasons: Vec<String>) {
+    waiting.send_if_modified(|current| {
+        if *current == reasons {
             return false;
         }
         for reason in &reasons {
             tracing::warn!("waiting: {reason}");
         }
-        *told = reasons;
+        *current = reasons;
         true
     });
 }
 
-/// Rounds of questions over the same channels.
-struct Rounds<'a> {
+/// Runs handshake rounds over the same channels.
+struct Handshakes<'a> {
     connector: &'a Connector,
     channels: BTreeMap<String, Result<Signed, String>>,
 }
 
-impl<'a> Rounds<'a> {
+impl<'a> Handshakes<'a> {
     fn new<'b>(addresses: impl IntoIterator<Item = &'b str>, connector: &'a Connector) -> Self {
         let channel = |address: &str| (address.to_owned(), connector.channel(address));
         let channels = addresses.into_iter().map(channel).insert_all();
         Self { connector, channels }
     }
 
-    /// Asks every peer, all at once.
-    async fn ask_all(&mut self, hello: &LocalHello) -> BTreeMap<String, Answer> {
-        let mut questions = JoinSet::new();
+    /// Contacts all peers concurrently.
+    async fn run_round(&mut self, hello: &LocalHello) -> BTreeMap<String, Answer> {
+        let mut tasks = JoinSet::new();
         let mut answers = BTreeMap::new();
         for (address, channel) in &self.channels {
             let address = address.clone();
             match channel {
                 Ok(channel) => {
-                    let (patience, secure) = (self.connector.patience(), self.connector.tls.is_some());
-                    let question = ask(channel.clone(), hello.current(), patience, secure);
-                    questions.spawn(async move { (address, question.await) });
+                    let (rpc_timeout, secure) = (self.connector.rpc_timeout(), self.connector.tls.is_some());
+                    let task = handshake(channel.clone(), hello.current(), rpc_timeout, secure);
+                    tasks.spawn(async move { (address, task.await) });
                 }
                 Err(reason) => {
                     answers.insert(address, Answer::Silent(reason.clone()));
                 }
             }
         }
-        while let Some(answered) = questions.join_next().await {
-            // A question that was aborted has no answer: `decide` then waits for it.
+        while let Some(answered) = tasks.join_next().await {
+            // An aborted handshake has no result, so `decide` waits for that peer.
             answers.extend(answered.ok());
         }
         answers
     }
 }
 
-async fn ask(channel: Signed, hello: v1::Hello, patience: Duration, secure: bool) -> Answer {
+async fn handshake(channel: Signed, hello: v1::Hello, rpc_timeout: Duration, secure: bool) -> Answer {
     let mut client = PeerServiceClient::new(channel);
-    match timeout(patience, client.handshake(hello)).await {
+    match timeout(rpc_timeout, client.handshake(hello)).await {
         Ok(Ok(answer)) => match PeerHello::parse(answer.into_inner()) {
             Ok(hello) => Answer::Hello(hello),
             Err(error) => Answer::NotUnderstood(error),
@@ -308,10 +299,9 @@ async fn ask(channel: Signed, hello: v1::Hello, patience: Duration, secure: bool
     }
 }
 
-/// Asks the members, one after the other, to be let in under a new number. Any of them passes the
-/// request on to the meta group's leader.
+/// Asks each member in turn to admit this node under a new peer id. Any of them forwards the request to the meta group's leader.
 async fn ask_to_join(
-    own: &Own,
+    own: &LocalNode,
     plan: &Plan,
     genesis: &Genesis,
     hello: &LocalHello,
@@ -354,7 +344,7 @@ async fn ask_to_join(
 }
 
 async fn ask_member(
-    own: &Own,
+    own: &LocalNode,
     plan: &Plan,
     cluster_id: ClusterId,
     hello: &LocalHello,
@@ -365,7 +355,7 @@ async fn ask_member(
         Reason::new(code, format!("the cluster does not let node {} in at {address}: {why}", own.node_id))
     };
     let channel = connector.channel(address).map_err(|why| refused(ErrorCode::Network, &why))?;
-    let answer = ask(channel.clone(), hello.current(), connector.patience(), connector.tls.is_some()).await;
+    let answer = handshake(channel.clone(), hello.current(), connector.rpc_timeout(), connector.tls.is_some()).await;
     let member = match answer {
         Answer::Hello(member) => member,
         Answer::Refused(reason) => return Err(reason),
@@ -382,10 +372,10 @@ async fn ask_member(
         request.set_role(TIE_BREAKER);
     }
     let mut client = ClusterServiceClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX);
-    let patience = connector.network.request_timeout + connector.patience();
-    let response = match timeout(patience, client.join_cluster(request)).await {
+    let rpc_timeout = connector.network.request_timeout + connector.rpc_timeout();
+    let response = match timeout(rpc_timeout, client.join_cluster(request)).await {
         Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return Err(not_let_in(&status, |code, why| refused(code, why))),
+        Ok(Err(status)) => return Err(join_failure(&status, |code, why| refused(code, why))),
         Err(_) => return Err(refused(ErrorCode::Unavailable, "it takes too long")),
     };
     let state = MetaGroup::decode(&response.meta_state)
@@ -403,7 +393,7 @@ async fn ask_member(
     }
 }
 
-/// What a node says that wants to be a member, or to be one at another address.
+/// The request with which a node joins, or reports a new address.
 pub fn join_request(
     node_id: &NodeId,
     address: &str,
@@ -434,13 +424,13 @@ pub fn join_subject(challenge: &[u8], address: &str) -> Vec<u8> {
     [b"join", challenge, address.as_bytes()].concat()
 }
 
-/// Refusals that no waiting changes: another data directory has this node's place, or nobody has.
+/// Whether a refusal is permanent: another data directory holds this node's id, or the node was removed.
 pub fn is_final(code: ErrorCode) -> bool {
     code == ErrorCode::NodeIdMismatch || GoneReason::of_code(code).is_some()
 }
 
-/// The reason a member gave, or why it gave none.
-fn not_let_in(status: &Status, refused: impl FnOnce(ErrorCode, &str) -> Reason) -> Reason {
+/// Converts the status of a failed join request.
+fn join_failure(status: &Status, refused: impl FnOnce(ErrorCode, &str) -> Reason) -> Reason {
     match refusal_code(status) {
         Some(code) => {
             let error = ClusterError::from_wire(&code.to_string(), status.message());

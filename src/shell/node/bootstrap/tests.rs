@@ -19,7 +19,7 @@ async fn listener() -> Listener {
     Listener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.expect("binds")
 }
 
-/// A node that answers introductions while it comes to its cluster.
+/// A node that serves handshakes while it bootstraps.
 struct Starting {
     done: JoinHandle<Result<(Outcome, Membership), ClusterError>>,
     waiting: watch::Receiver<Vec<String>>,
@@ -48,9 +48,9 @@ fn start(dir: &Path, name: &str, listener: Listener, peers: &[String], partition
         let shutdown = async { drop(stopped.await) };
         listener.serve(routes, None, &network, shutdown).await.expect("serves");
     });
-    let (tell, waiting) = watch::channel(Vec::new());
+    let (waiting_sender, waiting) = watch::channel(Vec::new());
     let done = tokio::spawn(async move {
-        let outcome = run(&mut identity, &plan, &hello, &connector(), claims, &tell).await?;
+        let outcome = run(&mut identity, &plan, &hello, &connector(), claims, &waiting_sender).await?;
         Ok((outcome, identity.membership().expect("is in a cluster").clone()))
     });
     Starting { done, waiting, stop, server, address }
@@ -68,7 +68,7 @@ impl Starting {
 }
 
 #[tokio::test]
-async fn three_nodes_find_to_one_cluster() {
+async fn three_nodes_form_one_cluster() {
     let dir = TempDir::new().expect("a temporary directory");
     let listeners = [listener().await, listener().await, listener().await];
     let addresses = listeners.each_ref().map(|listener| listener.address().to_string());
@@ -150,8 +150,8 @@ async fn a_wiped_node_waits_to_be_let_in_and_says_so() {
     let mut b = start(&dir.path().join("b"), "b", second, &addresses, 8);
     a.outcome().await.expect("founds");
     b.outcome().await.expect("founds");
-    // The peer has begun the cluster but its cluster service, which would let the node in, is not
-    // part of this test: the node goes on asking, and never begins a cluster of its own.
+    // The peer has founded the cluster, but this test runs no cluster service to admit the node. So the node keeps retrying, and never
+    // founds a cluster of its own.
     let mut wiped = start(&dir.path().join("b-wiped"), "b", listener().await, &addresses[..1], 8);
     wiped.waits_because("does not let node b in").await;
     assert!(!wiped.done.is_finished());

@@ -1,4 +1,4 @@
-//! A node's data directory: whose it is, and how much room there is.
+//! A node's data directory: its identity, its key and its free space.
 
 pub(crate) mod disk_space;
 pub mod identity;

@@ -1,7 +1,7 @@
-//! The Ed25519 key pair with which a data directory proves to the other members that it is the one they know.
+//! The Ed25519 key pair with which a data directory authenticates to the other members.
 //!
-//! A *proof* is the signature of a receiver's [`Challenge`]. It holds only for that process at that address, so whoever listens at the
-//! address of a member that is down learns nothing that opens a running one.
+//! A *proof* is the signature of a receiver's [`Challenge`]. It is valid only for that process at that address, so an attacker who listens
+//! at the address of a member that is down gets nothing that a running member accepts.
 
 use std::{fmt, io, path::Path};
 
@@ -38,7 +38,7 @@ impl Challenge {
 
 pub struct NodeKey {
     pair: Ed25519KeyPair,
-    /// This process's.
+    /// Unique to this process.
     nonce: [u8; 16],
 }
 

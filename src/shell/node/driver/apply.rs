@@ -1,7 +1,7 @@
-//! Committed entries on their way to the state machines, and what those report.
+//! Hands committed entries to the applier, and processes its reports.
 //!
-//! An entry that somebody waits for is applied at once. On a follower nobody does, nearly always: there the
-//! entries of all groups wait a moment and are applied together, which costs much less than one by one.
+//! An entry with a waiter is applied at once. Followers rarely have waiters, so they defer the entries of all groups briefly and apply them
+//! as one batch, which is much cheaper.
 
 use std::{mem::take, time::Duration};
 
@@ -15,27 +15,27 @@ use crate::{
     driver::watcher,
     handle::{RequestError, status::GroupFault},
     state::{
-        applier::{ApplyEvent, Job, Portion, Reached},
+        applier::{ApplyEvent, Job, GroupEntries, Reached},
         snapshots::BuildJob,
     },
 };
 
-/// Bytes after which nothing more joins a job for the applier.
+/// The size at which an apply job is submitted.
 const APPLY_BYTES_MAX: u64 = 4 << 20;
-/// How long committed entries that nobody waits for are gathered …
-const GATHERING: Duration = Duration::from_millis(20);
-/// … and how much later than the last ones they are applied at the earliest: the more there are, the less each costs.
-const GATHERING_PAUSE: Duration = Duration::from_millis(100);
-/// Entries of one group that are gathered, at most.
-const GATHERED_MAX: u64 = 256;
+/// How long committed entries without waiters are deferred.
+const DEFER_DELAY: Duration = Duration::from_millis(20);
+/// The minimum interval between deferred batches: larger batches cost less per entry.
+const DEFERRED_APPLY_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum number of deferred entries per group.
+const DEFERRED_ENTRIES_MAX: u64 = 256;
 
-/// Groups with committed entries that nobody waits for.
+/// Groups with committed entries that have no waiter.
 #[derive(Debug, Default)]
 pub(super) struct DeferredApplies {
     groups: Vec<GroupId>,
-    /// When they are applied.
+    /// When the next batch is applied.
     pub(super) due: Option<Instant>,
-    /// When some were last.
+    /// When the last batch was applied.
     applied: Option<Instant>,
 }
 
@@ -43,12 +43,12 @@ impl DeferredApplies {
     fn add(&mut self, group: GroupId) {
         self.groups.push(group);
         if self.due.is_none() {
-            let soon = Instant::now() + GATHERING;
-            self.due = self.applied.map(|applied| applied + GATHERING_PAUSE).max(Some(soon));
+            let soon = Instant::now() + DEFER_DELAY;
+            self.due = self.applied.map(|applied| applied + DEFERRED_APPLY_INTERVAL).max(Some(soon));
         }
     }
 
-    /// Those that have waited long enough.
+    /// Takes the groups if their batch is due.
     fn take_due(&mut self) -> Vec<GroupId> {
         let now = Instant::now();
         if self.due.take_if(|due| *due <= now).is_none() {
@@ -60,28 +60,28 @@ impl DeferredApplies {
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// Entries up to this one are committed.
+    /// Handles a new commit index.
     pub(super) fn on_commit(&mut self, group: GroupId, index: Index) {
         let Some(state) = self.groups.get_mut(&group) else { return };
-        let gathering = state.committed > state.dispatched;
+        let is_deferred = state.committed > state.dispatched;
         state.committed = index;
-        let many = index.0 - state.dispatched.0 > GATHERED_MAX;
+        let many = index.0 - state.dispatched.0 > DEFERRED_ENTRIES_MAX;
         // The node itself waits for the map and the registers.
         if group.is_control() || many || state.is_awaited() {
             self.dispatch(group);
-        } else if !gathering {
+        } else if !is_deferred {
             self.deferred_applies.add(group);
         }
     }
 
-    /// Hands on what was gathered long enough.
-    pub(super) fn apply_gathered(&mut self) {
+    /// Dispatches the deferred entries that are due.
+    pub(super) fn apply_deferred(&mut self) {
         for group in self.deferred_applies.take_due() {
             self.dispatch(group);
         }
     }
 
-    /// Answers once the local state of a group includes `index`.
+    /// Replies once the group's applied index reaches `index`.
     pub(super) fn await_applied(
         &mut self,
         group: GroupId,
@@ -110,14 +110,14 @@ impl<V: Send + 'static> Driver<V> {
         let Some(state) = self.groups.get_mut(&group) else { return };
         let Some((entries, bytes)) = self.replicas.take_entries(group, usize::MAX) else { return };
         let waiters = state.take_committed(&entries, &self.shared.metrics.commits);
-        self.applying.push(Portion { group, entries, waiters });
+        self.applying.push(GroupEntries { group, entries, waiters });
         self.applying_bytes += bytes;
         if self.applying_bytes >= APPLY_BYTES_MAX {
             self.submit_entries();
         }
     }
 
-    /// Hands this turn's entries to the applier, as one job unless they are many.
+    /// Submits this turn's entries to the applier, as one job unless they are many.
     pub(super) fn submit_entries(&mut self) {
         self.applying_bytes = 0;
         if !self.applying.is_empty() {
@@ -125,11 +125,10 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// The applier reports.
     pub(super) fn on_applied(&mut self, event: ApplyEvent) {
         match event {
             ApplyEvent::Applied(done) => {
-                // Before anybody hears that the markers are applied.
+                // Publish the digests before waiters learn that the markers are applied.
                 for &(group, marker, digest) in &done.compared {
                     if let Some(state) = self.groups.get(&group) {
                         state.hint.set_digest_at(marker, digest);
@@ -171,7 +170,7 @@ impl<V: Send + 'static> Driver<V> {
             ApplyEvent::Persisted(reached) => self.compact(&reached),
             ApplyEvent::Full(full) => {
                 self.full.store = full;
-                self.on_room_changed();
+                self.on_disk_space_changed();
             }
             ApplyEvent::Failed { group, code: ErrorCode::DataDirDamaged, problem }
                 if self.suspend(group, &problem) => {}
@@ -189,7 +188,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// A replica whose state is of no use must not lead, nor vote for others.
+    /// Stops a replica whose state is unusable, so that it neither leads nor votes.
     pub(super) fn take_out(&mut self, group: GroupId, fault: &GroupFault) {
         self.fail(group, fault);
         self.replicas.stop(group);

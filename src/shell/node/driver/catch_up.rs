@@ -8,17 +8,17 @@ use kotoba_placement::GroupIdExt as _;
 
 use super::Driver;
 
-/// In a round of housekeeping, throttled writes take this part of the log's scarce room.
+/// In each housekeeping round, throttled writes may use 1/ROUNDS of the log's scarce space.
 const ROUNDS: u64 = 60;
-/// A follower that is silent for so long is given up.
+/// A follower that is silent for this long is no longer waited for.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct CatchUps {
     followers: BTreeSet<(GroupId, ReplicaId)>,
-    /// The groups of those whose nodes are fit.
+    /// The groups of the followers whose nodes are healthy.
     throttled: BTreeSet<GroupId>,
-    /// The bytes that these groups may still propose, or their debt. `None`: any.
+    /// The bytes that these groups may still propose, or their debt. `None`: unlimited.
     allowance: Option<i64>,
 }
 
@@ -55,7 +55,7 @@ impl<V: Send + 'static> Driver<V> {
         leader.followers().any(|(id, _)| followers.contains(&(group, id)))
     }
 
-    /// Writes do not wait for a sick follower. Another follower may send the snapshot, so only the match index tells of it.
+    /// Writes do not wait for a sick follower. Another follower may send the snapshot, so only the match index reveals a catch-up.
     pub(super) fn pace_catch_ups(&mut self, groups: &[GroupId]) {
         let before = std::mem::take(&mut self.catch_ups.followers);
         self.catch_ups.throttled.clear();

@@ -1,17 +1,15 @@
-//! The one clock of a node, as the core sees it.
+//! The node's monotonic clock, converted to the core's time.
 
 use kotoba_consensus::raft::{Instant, Now};
 use kotoba_runtime::clock;
 use tokio::time::Instant as RuntimeInstant;
 
-/// Reads the node's monotonic clock for the core.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     origin: RuntimeInstant,
 }
 
 impl Clock {
-    /// A clock that begins now.
     pub(crate) fn start() -> Self {
         Self { origin: clock::now() }
     }
@@ -23,12 +21,12 @@ impl Clock {
         Now { monotonic: Instant(nanos), wall: None }
     }
 
-    /// When the runtime reaches a time of the core.
+    /// The runtime deadline for a time of the core.
     pub(crate) fn at(&self, instant: Instant) -> RuntimeInstant {
         clock::wake_at(self.shown_at(instant))
     }
 
-    /// What the node's clock shows at a time of the core.
+    /// The node clock's reading at a time of the core.
     pub(crate) fn shown_at(&self, instant: Instant) -> RuntimeInstant {
         self.origin + std::time::Duration::from_nanos(instant.0)
     }

@@ -13,13 +13,12 @@ use kotoba_storage::wal::{
 };
 use tokio::sync::mpsc;
 
-use super::{Driver, Event, threads::obituary};
+use super::{Driver, Event, threads::panic_reporter};
 use crate::state::{
     applier::Job,
     worker::{Worker, no_thread},
 };
 
-/// Stores a node's commit points.
 #[derive(Debug)]
 pub(crate) struct CommitRecorder {
     writer: Worker<CommitPoints>,
@@ -35,7 +34,7 @@ impl CommitRecorder {
     /// Starts the writer's thread. `points` have been checked against the log.
     ///
     /// # Errors
-    /// Where the system gives no thread.
+    /// If the thread cannot be spawned.
     pub(crate) fn start(
         mut disk: OsDisk,
         mut files: CommitFiles,
@@ -44,15 +43,15 @@ impl CommitRecorder {
     ) -> Result<Self, ClusterError> {
         let reports = events.clone();
         let write = move |points| {
-            // A driver that is gone needs no reports.
+            // The driver may have stopped.
             let _ = reports.send(Event::CommitsStored(files.store(&mut disk, &points)));
             true
         };
-        let writer = Worker::start("wal-commits", write, obituary(events)).map_err(no_thread)?;
+        let writer = Worker::start("wal-commits", write, panic_reporter(events)).map_err(no_thread)?;
         Ok(Self { writer, points, is_dirty: true, is_writing: false, has_failed: false })
     }
 
-    /// A write has ended. A failed one is retried and stops no replica: consensus does not depend on it.
+    /// Handles a completed write. A failed one is retried and stops no replica: consensus does not depend on it.
     pub(super) fn on_stored(&mut self, result: &Result<(), DiskError>) {
         if let Err(error) = result
             && !self.has_failed
@@ -66,7 +65,7 @@ impl CommitRecorder {
         self.is_dirty |= self.has_failed;
     }
 
-    /// A replica has ended.
+    /// Drops the commit point of a removed replica.
     pub(super) fn forget(&mut self, group: GroupId) {
         self.points.remove(&group);
     }

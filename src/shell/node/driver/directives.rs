@@ -55,7 +55,7 @@ impl<V: Send + 'static> Driver<V> {
                     let file = self.settings.snapshots_dir.join(received_name(group, position));
                     self.applier.send(Job::Install { group, position, file });
                 }
-                // The job passes through each worker's queue in turn, behind the replica's other jobs.
+                // The job passes through each worker's queue in turn, after the replica's other jobs.
                 Directive::Delete(group) => self.applier.send(Job::Forget { group }),
                 Directive::Failed(group, error) => self.on_replica_failed(group, &error),
                 Directive::Compact(group, _) => _ = self.housekeeping.unreadable.insert(group),
@@ -66,7 +66,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn on_replica_failed(&mut self, group: GroupId, error: &ReplicaError) {
-        // A removal that the log did not take is finished at the next start.
+        // A removal that could not be logged is finished at the next start.
         if let ReplicaError::EntriesUnreadable(first) = error {
             let problem = format!("committed entries from {first} on cannot be read from the log");
             self.take_out(group, &GroupFault::new(ErrorCode::DiskFailed, problem));
@@ -109,7 +109,7 @@ impl<V: Send + 'static> Driver<V> {
         self.peers.send_pulse(peer, pulse.boot, heartbeats, replies);
     }
 
-    /// Hands the queued writes, even none, to the log writer. It keeps the order of batches.
+    /// Submits the queued writes, even if there are none, to the WAL writer, which keeps batches in order.
     pub(super) fn submit(&mut self) {
         let (tag, writes) = self.replicas.take_batch();
         self.shared.flushes.begin();
@@ -119,7 +119,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Batches are durable, or failed.
+    /// Handles the completion or failure of WAL batches.
     pub(super) fn on_written(&mut self, tags: &[u64], result: &Result<WriteReceipt, WriteError>) {
         watcher::completed(tags, result);
         self.replicas.written(tags, result.as_ref().map_err(WriteError::as_fault));
@@ -140,7 +140,7 @@ impl<V: Send + 'static> Driver<V> {
                 self.replicas.chunks_stored(group, transfer, length);
             }
             SnapshotEvent::Complete(received) => self.builder.send(BuildJob::Check(received)),
-            SnapshotEvent::Doubted { group, id } => self.builder.send(BuildJob::Inspect { group, id }),
+            SnapshotEvent::Suspect { group, id } => self.builder.send(BuildJob::Inspect { group, id }),
             SnapshotEvent::ChunkRead { group, peer, bytes } => {
                 self.replicas.payload_read(group, peer, bytes.map(Payload::Chunk));
             }

@@ -1,4 +1,4 @@
-//! Watches the node's disk: reports its capacity, and stops its groups or has them go on from the reserve.
+//! Monitors the node's disk: reports its capacity, and when it is full stops the groups or lets them use the reserve.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -8,30 +8,29 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::Driver;
 
-/// Log segments, and the part of the tables, that a new replica must leave room for.
+/// A new replica must leave space for this many WAL segments and this fraction of the tables.
 const SPARE_SEGMENTS: u64 = 2;
 const TABLES_PER_SPARE: u64 = 10;
 
-/// What has no room on the disk.
+/// The reasons why the disk counts as full.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent causes")]
 pub(super) struct Full {
     pub(super) log: bool,
     pub(super) store: bool,
-    /// Less is free than must be, whether or not anybody has wanted to write.
+    /// Free space is below the floor, whether or not a write is pending.
     floor: bool,
-    /// The node goes on from its reserve.
     uses_reserve: bool,
     /// The groups were told that they cannot write.
     is_stopped: bool,
 }
 
 impl<V: Send + 'static> Driver<V> {
-    pub(super) fn look_at_disk(&mut self) {
-        let (free, store) = (self.room.free_bytes(), self.shared.metrics.store.figures());
+    pub(super) fn check_disk_space(&mut self) {
+        let (free, store) = (self.disk_space.free_bytes(), self.shared.metrics.store.figures());
         let (stored_bytes, beyond_reserve) =
-            (store.disk_bytes + store.buffered_bytes, free.saturating_sub(self.room.reserve_bytes()));
-        // The log needs room for a segment beside the reserve.
+            (store.disk_bytes + store.buffered_bytes, free.saturating_sub(self.disk_space.reserve_bytes()));
+        // The WAL needs space for one segment beyond the reserve.
         let is_full =
             self.full.is_stopped || self.full.uses_reserve && beyond_reserve < self.settings.segment_bytes;
         let needed = store.buffered_bytes
@@ -45,8 +44,8 @@ impl<V: Send + 'static> Driver<V> {
         let needed = capacities.needed_though_full(&self.meta, &silent);
         self.use_reserve(needed.contains(&self.shared.peer));
         self.shared.disks.publish(capacities, needed);
-        self.full.floor = !self.room.is_there();
-        self.on_room_changed();
+        self.full.floor = !self.disk_space.has_space();
+        self.on_disk_space_changed();
     }
 
     fn use_reserve(&mut self, is_needed: bool) {
@@ -56,16 +55,16 @@ impl<V: Send + 'static> Driver<V> {
             );
         }
         self.full.uses_reserve = is_needed;
-        self.room.use_reserve(is_needed);
+        self.disk_space.use_reserve(is_needed);
     }
 
-    /// The log or the state machines ran out of room, or have room again.
-    pub(crate) fn on_room_changed(&mut self) {
+    /// Handles a change in whether the WAL and the state machines have disk space.
+    pub(crate) fn on_disk_space_changed(&mut self) {
         let is_stopped = self.full.log || self.full.store || self.full.floor;
         let is_full = is_stopped || self.full.uses_reserve;
         match (self.shared.disk_full.swap(is_full, Relaxed), is_full) {
             (false, true) => {
-                let reserve = self.room.reserve_bytes() >> 20;
+                let reserve = self.disk_space.reserve_bytes() >> 20;
                 let what = format!(
                     "the data directory has no room: less than {reserve} MiB are free on its disk, a quota is used up, or \
                      too many files are open"

@@ -1,4 +1,4 @@
-//! Leaders leave a node that is sick or stopping. All its groups move at once, which needs no write to its own disk.
+//! Transfers all leaderships away from a node that is sick or stopping. All groups move at once, which needs no write to its own disk.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -7,19 +7,19 @@ use tokio::time::Instant;
 
 use super::{Driver, watcher};
 
-/// Election timeouts between two attempts: a transfer that fails holds up its group's writes for one.
+/// Election timeouts between attempts: a failed transfer blocks its group's writes for one timeout.
 const RETRY_ELECTIONS: u32 = 3;
 
 /// Exists while this node is unfit to lead.
 #[derive(Debug)]
 pub(super) struct Evacuation {
-    /// Each tries the next successor.
+    /// Each attempt tries the next successor.
     attempts: usize,
     next_attempt: Instant,
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// While this node is unfit: delays its campaigns, and hands over what it leads.
+    /// While this node is unfit, delays its elections and transfers its leaderships.
     pub(super) fn evacuate_if_unfit(&mut self) {
         let is_unfit =
             self.shared.draining.load(Relaxed) || !self.shared.health.borrow().is_fit(self.shared.peer);

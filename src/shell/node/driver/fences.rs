@@ -1,4 +1,4 @@
-//! Carries out [write fences](kotoba_txn::Fence) on the partitions that this node leads.
+//! Enforces [write fences](kotoba_txn::Fence) on the partitions that this node leads.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -47,7 +47,7 @@ impl<V: Send + 'static> Driver<V> {
         };
         let committed = self.control_replica(database.id.control()).map_or(Index::ZERO, Replica::commit);
         let committed = committed.max(Index(database.barrier.load(Relaxed)));
-        if let Some(fence) = self.led(group).and_then(|led| led.read_tracker.on_meta_commit(committed)) {
+        if let Some(fence) = self.leader_state(group).and_then(|leader_state| leader_state.read_tracker.on_meta_commit(committed)) {
             database.blocking_fence.send_if_modified(|highest| {
                 let is_higher = fence > *highest;
                 *highest = fence.max(*highest);
@@ -68,8 +68,8 @@ impl<V: Send + 'static> Driver<V> {
 
     /// A write that is waiting goes first, so that readers cannot starve it.
     fn accept_fence(&mut self, group: GroupId, index: Index) -> bool {
-        !self.proposals.gathered.contains_key(&group)
-            && self.led(group).is_some_and(|led| led.read_tracker.fence(index))
+        !self.proposals.batches.contains_key(&group)
+            && self.leader_state(group).is_some_and(|leader_state| leader_state.read_tracker.fence(index))
     }
 
     fn control_replica(&self, control: GroupId) -> Option<&Replica> {

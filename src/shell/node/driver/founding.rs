@@ -1,6 +1,7 @@
-//! Founds this node's replicas of a new database: the first state becomes durable in the store, then in the log, and then the replica runs.
+//! Creates this node's founding replicas of a new database. The initial state is made durable in the store, then in the log, and then the
+//! replica starts.
 //!
-//! A founder without a trace in the log has promised nothing, so after a crash it begins these steps again.
+//! A founder with no record in the log has neither voted nor acknowledged anything, so after a crash it repeats these steps.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,9 +21,9 @@ const VOTE_REQUESTS_MAX: usize = 1024;
 #[derive(Default)]
 pub(super) struct Founding {
     founders: BTreeMap<GroupId, Founder>,
-    /// Those that the applier does not have yet.
+    /// Groups not yet submitted to the applier.
     unsent: Vec<(GroupId, Position)>,
-    /// Requests that came before their replica. Without them the first election would wait for a timeout.
+    /// Vote requests that arrived before their replica existed. Dropping them would delay the first election by a timeout.
     vote_requests: BTreeMap<GroupId, (Option<PeerId>, Message)>,
 }
 
@@ -32,7 +33,7 @@ struct Founder {
     first: Restored,
 }
 
-/// What a replica begins with, if it is a founder.
+/// A replica's initial state, if it is a founder.
 pub(super) fn first_state(directory: &Directory, group: GroupId, id: ReplicaId) -> Option<Restored> {
     let mut first = Restored::founder(directory.founders(group, id)?.iter().copied()).ok()?;
     if let Some(index) = directory.first_index(group) {
@@ -67,7 +68,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// The first state is durable in the store.
+    /// The initial state is durable in the store.
     pub(super) fn on_founded(&mut self, group: GroupId, digest: u128, seal: Seal) {
         let Some(Founder { held, first, .. }) = self.founding.founders.get_mut(&group) else { return };
         (held.applied, held.digest, held.level, held.seal) = (first.applied, digest, FOUNDING_LEVEL, seal);
@@ -76,7 +77,7 @@ impl<V: Send + 'static> Driver<V> {
         self.show_writes(queued);
     }
 
-    /// It is durable in the log too.
+    /// The initial state is durable in the log too.
     pub(super) fn on_created(&mut self, group: GroupId) {
         let Some(Founder { held, layout, first }) = self.founding.founders.remove(&group) else { return };
         let (id, is_preferred) = (held.id, first.start.configuration.voters.first() == Some(&held.id));

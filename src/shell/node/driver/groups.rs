@@ -1,4 +1,4 @@
-//! What the driver keeps per group: who waits for what.
+//! The driver's per-group state: progress indexes and waiting requests.
 
 use std::{ops::RangeBounds, sync::Arc};
 
@@ -11,40 +11,37 @@ use kotoba_txn::Timestamp;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{HeldGroup, read_admission::Led};
+use super::{HeldGroup, read_admission::LeaderState};
 use crate::{
     handle::{GroupHint, ProposalResult, RequestError, Responder, layout::LayoutState, status::GroupFault},
     state::applier::Reached,
 };
 
-/// What the driver keeps of one group.
 #[derive(Debug)]
 pub(super) struct GroupState {
     /// This node's replica.
     pub(super) id: ReplicaId,
     pub(super) hint: Arc<GroupHint>,
     pub(super) layout: Arc<LayoutState>,
-    /// Proposals that were appended here and when, until the applier gets their entries.
+    /// Locally appended proposals with their start times, until their entries go to the applier.
     waiting: ProposalQueue<(Instant, Responder)>,
     /// Requests that wait for the state machine.
     applied_waiters: AppliedWaiters<oneshot::Sender<Result<Index, RequestError>>>,
-    /// The core's count, as far as it was logged.
+    /// The core's counter, as of the last warning.
     pub(super) acknowledged_lost: u64,
-    /// Entries up to here are committed.
     pub(super) committed: Index,
     /// Entries up to here are no longer deferred.
     pub(super) dispatched: Index,
-    /// Entries up to here are applied.
     pub(super) applied: Index,
     /// State digest at `applied`.
     pub(super) digest: u128,
-    /// Feature level there.
+    /// Feature level at `applied`.
     pub(super) level: FeatureLevel,
     /// The partition clock at `applied`.
     pub(super) clock: Timestamp,
     /// The read tracker and its waiting readers, while this node leads.
-    pub(super) led: Option<Led>,
-    /// A higher one that was proposed here: resolves when it is applied, or will not be.
+    pub(super) leader_state: Option<LeaderState>,
+    /// A pending proposal to raise the feature level. It resolves when it is applied or has failed.
     pub(super) raising: Option<oneshot::Receiver<ProposalResult>>,
 }
 
@@ -55,7 +52,7 @@ impl GroupState {
         let hint = Arc::new(GroupHint::default());
         hint.set_seal(seal);
         hint.set_applied(applied);
-        // A partition that hibernates has nothing behind its last marker.
+        // A hibernating partition has no entries after its last marker.
         hint.set_digest_at(applied, digest);
         if let Some(fault) = fault {
             hint.set_fault(fault);
@@ -72,29 +69,28 @@ impl GroupState {
             level,
             clock,
             layout,
-            led: None,
+            leader_state: None,
             acknowledged_lost: 0,
             raising: None,
         }
     }
 
-    /// What is damaged or failed.
     pub(super) fn fault(&self) -> Option<&GroupFault> {
         self.hint.fault()
     }
 
-    /// Whether somebody waits for what is committed, or soon will.
+    /// Whether a request waits for the committed entries, or soon will.
     pub(super) fn is_awaited(&self) -> bool {
         self.hint.leads() || !self.waiting.is_empty() || !self.applied_waiters.is_empty()
     }
 
-    /// Proposals were appended from `first` on.
+    /// Registers proposals that were appended from `first` on.
     pub(super) fn await_commit(&mut self, first: Index, term: Term, responders: Vec<Responder>) {
         let at = Instant::now();
         self.waiting.append(first, term, responders.into_iter().map(|responder| (at, responder)));
     }
 
-    /// Takes those who proposed these committed entries. How long each waited goes to `durations`.
+    /// Takes the proposers of these committed entries, and records their commit latency in `durations`.
     pub(super) fn take_committed(
         &mut self,
         entries: &[Entry],
@@ -117,16 +113,16 @@ impl GroupState {
         taken
     }
 
-    /// Whether entries that are proposed now can advance the clock. Partitions reach a feature level a little after the cluster, and
-    /// until then such an entry is malformed: the read tracker would wrongly take its timestamp for logged.
+    /// Whether new entries can advance the clock. Partitions reach a feature level a little after the cluster. Until then such an entry is
+    /// malformed, and the read tracker would wrongly treat its timestamp as logged.
     pub(super) fn has_clock(&self) -> bool {
         self.level >= FeatureLevel::TRANSACTIONS
     }
 
-    /// This node no longer leads: what was proposed after `index` may or may not be committed by another.
+    /// Handles the loss of leadership: the next leader may or may not commit the proposals after `index`.
     pub(super) fn abandon_after(&mut self, index: Index) {
-        if let Some(led) = self.led.take() {
-            led.end();
+        if let Some(leader_state) = self.leader_state.take() {
+            leader_state.end();
         }
         self.abandon_proposals(index.next()..);
     }
@@ -142,7 +138,7 @@ impl GroupState {
         });
     }
 
-    /// Answers once the state includes `index`.
+    /// Replies once the applied index reaches `index`.
     pub(super) fn await_applied(
         &mut self,
         index: Index,
@@ -155,7 +151,7 @@ impl GroupState {
         }
     }
 
-    /// The state has advanced.
+    /// Records apply progress and wakes the waiters.
     pub(super) fn set_applied(&mut self, &Reached { group, index, digest, clock, seal }: &Reached) {
         if digest != self.digest && !group.is_control() {
             self.layout.database.touch();
@@ -170,12 +166,12 @@ impl GroupState {
         let applied = self.applied;
         self.applied_waiters.take_if(oneshot::Sender::is_closed).for_each(drop);
         for reply in self.applied_waiters.take_ready(applied) {
-            // One who no longer waits does not want the answer.
+            // The caller may have stopped waiting.
             let _ = reply.send(Ok(applied));
         }
     }
 
-    /// The group stopped: nobody who waits will get what they wait for.
+    /// Marks the group as failed, and fails all its waiters.
     pub(super) fn fail(&mut self, fault: &GroupFault) {
         self.layout.database.advance_append_epoch();
         self.hint.set_fault(fault.clone());

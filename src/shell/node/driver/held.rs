@@ -1,9 +1,8 @@
-//! The replicas a node holds when it starts: those that live on it by the map it knew last.
+//! Recovers the replicas that the node's last known partition map places on it.
 //!
-//! Three kinds of them are told apart by what the log holds. One whose log is there goes on. One that
-//! the map gave this node shortly before it stopped may have no log yet: it promised nothing, and begins.
-//! One that is known to have begun and is missing from the log was lost with it: it is out of service, for
-//! what it promised is not known any more.
+//! The WAL distinguishes three cases. A replica with a log resumes. One that was assigned shortly before the node stopped may have no log
+//! yet: it has never voted or acknowledged, so it starts empty. One that is known to have started but has no log has lost its votes and
+//! acknowledgements, and stays out of service.
 
 use std::collections::BTreeMap;
 
@@ -30,21 +29,21 @@ use crate::{
     state::machine,
 };
 
-/// What a node knows of its replicas before it looks at the log.
+/// What a node knows of its replicas before it reads the WAL.
 #[derive(Debug)]
 pub(crate) struct Held {
     pub(crate) peer: PeerId,
-    /// Those it began with: their logs were durable before it took part in anything.
+    /// The node's initial replicas, whose logs were durable before it joined any group.
     pub(crate) begun: BTreeMap<GroupId, ReplicaId>,
-    /// The meta group's state as this node knew it last.
+    /// The last known state of the meta group.
     pub(crate) meta: MetaGroup,
     /// No later map was lost with the store.
     pub(crate) is_map_latest: bool,
 }
 
 impl Held {
-    /// Finishes what an earlier life was about when it ended: forgetting replicas that live here no more.
-    pub(crate) fn forget_ended<S: GraphStore>(
+    /// Finishes removing the replicas that had moved away before the restart.
+    pub(crate) fn finish_deletions<S: GraphStore>(
         &self,
         store: &S,
         writer: &mut WalWriter<OsDisk>,
@@ -52,7 +51,7 @@ impl Held {
     ) -> Result<(), ClusterError> {
         let member = self.meta.state().members.get(&self.peer);
         if member.is_none_or(|member| member.status != MemberStatus::Active) {
-            // The node is about to hear that it does not count; what it holds may be looked at.
+            // The node is about to learn that it is no longer a member. Keep its data for inspection.
             return Ok(());
         }
         let living: BTreeMap<_, _> = self.meta.state().map.living_at(self.peer).insert_all();
@@ -94,7 +93,7 @@ impl Held {
         has_no_trace(recovery, group) && self.begun.get(&group) != Some(&id)
     }
 
-    /// Reads the stored commit points, and keeps what they prove of the logs of this node's replicas.
+    /// Reads the stored commit points, and keeps those that the local logs confirm.
     pub(crate) fn commit_points(&self, disk: &OsDisk, recovery: &Recovery) -> (CommitFiles, CommitPoints) {
         let (files, stored) = CommitFiles::open(disk, recovery.log_id);
         let checked = self.meta.state().map.living_at(self.peer).filter_map(|(group, replica)| {
@@ -161,7 +160,7 @@ impl Held {
             } else if lost_at.is_some() && replicas.suspend(group) {
                 let fault = held.fault.insert(GroupFault::lost_state("the graph store has lost its state"));
                 tracing::error!("{}", fault.error(group).report());
-            } else if let Some(fault) = replicas.node().replica(group).and_then(GroupFault::of_lacking) {
+            } else if let Some(fault) = replicas.node().replica(group).and_then(GroupFault::of_damaged_entries) {
                 tracing::warn!("{}: {fault}", name_of(group));
             }
             groups.push(held);
@@ -170,7 +169,7 @@ impl Held {
     }
 }
 
-/// Notes how far the store has a replica's state.
+/// Reads a replica's applied state from the store.
 fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), StoreError> {
     let group = held.group;
     if let Some(applied) = graph::applied(store, group)? {
@@ -183,7 +182,7 @@ fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), Stor
         held.control = machine::stored_control(store, group)?;
     }
     if graph::is_of_old_release(store, group)? {
-        // Nothing can be read from it, and it would look empty.
+        // The state is unreadable, and would look empty.
         return Err(StoreError::Damaged("its state of release 0.1 cannot be brought into today's order"));
     }
     Ok(())

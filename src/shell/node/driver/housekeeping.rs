@@ -1,4 +1,4 @@
-//! What is looked after now and then: members as the map wants them, the log's length.
+//! Periodic maintenance: membership changes, leader balancing, store flushes and log compaction.
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
@@ -21,32 +21,32 @@ use crate::{
     state::applier::Job,
 };
 
-/// So many times its budget the log may take while followers that answer are sent the state: what follows that must stay
-/// until they have it.
+/// The log may grow to this multiple of its budget while responsive followers receive a snapshot, because the entries after the snapshot
+/// must be kept for them.
 const BUDGETS_MAX: u64 = 4;
 
-/// With so many bytes of the log it is asked how far the state is durable. Segments that are free soon are used again, and new
-/// ones would have to be filled with zeros.
-const ASKED_EVERY_BYTES: u64 = 4 << 20;
+/// The store's durable indexes are checked after this many WAL bytes. Segments that are freed soon are recycled, whereas new ones must be
+/// zero-filled.
+const PERSIST_CHECK_BYTES: u64 = 4 << 20;
 
-/// Housekeeping visits an idle database in one of so many rounds.
+/// Housekeeping visits an idle database once in this many rounds.
 const IDLE_ROUNDS: u32 = 64;
 
-/// When what was last done.
+/// The state that housekeeping keeps between rounds.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     persisted: Option<Instant>,
-    /// The bytes that the log had written by then.
+    /// The WAL's byte count at that time.
     persisted_bytes: u64,
-    /// A request to the applier is under way.
+    /// A persist request to the applier is in flight.
     persisting: bool,
-    /// The log's segment when the whole state was made durable last because the log was long.
+    /// The newest WAL segment when a long log last forced a full flush of the store.
     persisted_all: u64,
-    /// The log's newest segment when its length was last looked at.
+    /// The newest WAL segment at the last size check.
     segment: u64,
     round: u32,
-    /// Since this node started.
-    promises_broken: u64,
+    /// Acknowledged entries that followers have lost since this node started.
+    lost_entries: u64,
     lags: LagTracker,
     /// Until then the logs keep nothing for followers, because they hold erased data.
     pub(super) purges_until: Option<Instant>,
@@ -55,9 +55,9 @@ pub(super) struct Schedule {
 }
 
 impl<V: Send + 'static> Driver<V> {
-    pub(super) fn keep_house(&mut self) {
+    pub(super) fn run_housekeeping(&mut self) {
         let groups = self.groups_due();
-        self.look_at_disk();
+        self.check_disk_space();
         self.inspect_replicas(&groups);
         self.change_members_of(&groups);
         self.evacuate_if_unfit();
@@ -99,24 +99,23 @@ impl<V: Send + 'static> Driver<V> {
                 Progress::of(&self.meta, group, replica, &status),
             );
         }
-        self.tell_of_broken_promises(lost);
+        self.warn_of_lost_entries(lost);
     }
 
-    /// A follower that lost entries it had acknowledged is sent them again; whoever keeps its disk should
-    /// hear of it.
-    fn tell_of_broken_promises(&mut self, lost: u64) {
-        self.housekeeping.promises_broken += lost;
+    /// Warns the operator that a follower's disk has lost acknowledged entries. They are sent again.
+    fn warn_of_lost_entries(&mut self, lost: u64) {
+        self.housekeeping.lost_entries += lost;
         if lost > 0 {
             tracing::warn!(
                 "a follower's disk lost entries of the log that it had acknowledged, {} times since this node \
                  started; they were sent again",
-                self.housekeeping.promises_broken
+                self.housekeeping.lost_entries
             );
         }
     }
 
-    /// A fast disk takes many segments between two rounds of housekeeping: the log's length is looked at with each new one.
-    pub(super) fn look_at_log(&mut self) {
+    /// Checks the log's size at each new segment, because a fast disk writes many between two housekeeping rounds.
+    pub(super) fn check_log_size(&mut self) {
         let newest = self.wal.metrics().newest_segment.load(Relaxed);
         if std::mem::replace(&mut self.housekeeping.segment, newest) != newest && self.log_is_long() {
             // Pacing also grants a round's allowance, so it must not be repeated while writes are throttled.
@@ -127,8 +126,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Asks the applier how far its state is durable, so that the log may forget what it holds: now and then; and to
-    /// make all of it so while the log is long.
+    /// Periodically asks the applier for its durable indexes, so that logs can be compacted. While the log is long, forces a full flush.
     fn persist_when_due(&mut self) {
         let now = Instant::now();
         let due = self
@@ -136,13 +134,13 @@ impl<V: Send + 'static> Driver<V> {
             .persisted
             .is_none_or(|at| now.duration_since(at) >= self.settings.persist_interval);
         let bytes = self.wal.metrics().bytes.load(Relaxed);
-        let due = due || bytes - self.housekeeping.persisted_bytes >= ASKED_EVERY_BYTES;
+        let due = due || bytes - self.housekeeping.persisted_bytes >= PERSIST_CHECK_BYTES;
         let is_long = self.log_is_long();
         if !self.housekeeping.persisting && (due || is_long) {
             self.housekeeping.persisting = true;
             self.housekeeping.persisted = Some(now);
             self.housekeeping.persisted_bytes = bytes;
-            // Where the log is long for a follower's sake, writing many small tables would not make it shorter.
+            // If the log is kept long for a follower, flushing many small tables would not shorten it.
             let newest = self.wal.metrics().newest_segment.load(Relaxed);
             let written = newest - self.housekeeping.persisted_all;
             let all = is_long && written >= self.settings.segments_max.div_ceil(4);
@@ -153,17 +151,18 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Whether the log takes as much of the disk as it may.
+    /// Whether the log has reached its disk budget.
     fn log_is_long(&self) -> bool {
         self.segments() >= self.settings.segments_max
     }
 
-    /// Whether there is no room left to spare, not even for followers that would need another snapshot.
+    /// Whether the log must be compacted even if followers then need another snapshot.
     fn log_must_shrink(&self) -> bool {
         self.shared.disk_full.load(Relaxed) || self.segments() >= self.settings.segments_max * BUDGETS_MAX
     }
 
-    /// What the log may still grow by for followers, once half of that is used up. It falls with the square of the room, to last long.
+    /// How much the log may still grow for followers, once half of its limit is used. It falls with the square of the space left, so that
+    /// the space lasts.
     pub(super) fn scarce_log_bytes(&self) -> Option<u64> {
         let most = self.settings.segments_max * BUDGETS_MAX;
         let left = most.saturating_sub(self.segments());
@@ -175,17 +174,17 @@ impl<V: Send + 'static> Driver<V> {
         metrics.newest_segment.load(Relaxed) - metrics.oldest_segment.load(Relaxed)
     }
 
-    /// The state is durable up to these indexes.
+    /// Compacts the logs up to the store's durable indexes.
     pub(super) fn compact(&mut self, reached: &[(GroupId, Index)]) {
         if mutant!(EmptyRoundStopsCompaction) && reached.is_empty() {
             return;
         }
         self.housekeeping.persisting = false;
-        // Entries that a follower still needs may be in the oldest segment of all: it gets a snapshot then.
+        // Entries that a follower still needs may pin the oldest segment. It then gets a snapshot instead.
         let is_scrubbing = self.housekeeping.purges_until.is_some_and(|until| Instant::now() < until);
         let keep_bytes = if self.log_is_long() || is_scrubbing { 0 } else { self.settings.keep_bytes };
         let most_bytes = if self.log_must_shrink() || is_scrubbing { 0 } else { u64::MAX };
-        // Witnesses wait for no state. Left to themselves, quiet ones would keep old segments for ever.
+        // Witnesses have no state to flush. Without this, idle ones would pin old segments for ever.
         let witnesses =
             self.replicas.node().groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
         let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();
@@ -220,7 +219,7 @@ impl<V: Send + 'static> Driver<V> {
                     let fault = fault.unwrap_or_else(unknown);
                     return GroupStatus::stopped(group.local(), state.applied, digest, state.level, fault);
                 };
-                let fault = fault.or_else(|| GroupFault::of_lacking(replica));
+                let fault = fault.or_else(|| GroupFault::of_damaged_entries(replica));
                 let status = replica.status();
                 let leader =
                     status.role.leader.and_then(|leader| self.replicas.node().peer_of(group, leader));

@@ -1,4 +1,4 @@
-//! What the driver loop waits for, and in which order it is served: no kind of work keeps another one waiting for ever.
+//! Polls the driver loop's inputs in a fair order, so that no kind of work starves another.
 
 use std::{future::poll_fn, time::Duration};
 
@@ -12,28 +12,27 @@ use tokio::{
 use super::Event;
 use crate::handle::Command;
 
-/// Commands, and completions, of one turn.
+/// The maximum number of commands, and of completions, in one turn.
 const PER_TURN: usize = STREAM_IN_FLIGHT_MAX;
 
-/// What arrives for a driver.
+/// The driver's input queues.
 #[derive(Debug)]
 pub(crate) struct Intake {
     commands: mpsc::Receiver<Command>,
     pub(super) events: mpsc::UnboundedReceiver<Event>,
     housekeeping: Interval,
-    /// What there is to do in this turn.
+    /// The commands and events of this turn.
     pub(super) arrived: Vec<Command>,
     pub(super) happened: Vec<Event>,
 }
 
-/// Why a turn begins.
+/// Why the loop woke up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// Housekeeping is due.
-    KeepHouse,
-    /// Something arrived, or the deadline did.
+    Housekeeping,
+    /// An input arrived, or the deadline passed.
     Work,
-    /// Nobody is left to send anything.
+    /// All senders are gone.
     End,
 }
 
@@ -49,13 +48,13 @@ impl Intake {
         Self { commands, events, housekeeping, arrived, happened }
     }
 
-    /// Waits until there is something to do, and takes what waits already with it.
+    /// Waits for work, and also drains what is already queued.
     pub(super) async fn next_turn(&mut self, deadline: Option<Instant>) -> Turn {
         let Self { commands, events, housekeeping, arrived, happened } = self;
-        // What is due seldom comes first: under load the others are always ready.
+        // Poll the rare work first: under load the other branches are always ready.
         let turn = tokio::select! {
             biased;
-            _ = housekeeping.tick() => Turn::KeepHouse,
+            _ = housekeeping.tick() => Turn::Housekeeping,
             count = events.recv_many(happened, PER_TURN) => if count == 0 { Turn::End } else { Turn::Work },
             () = sleep_until(deadline) => Turn::Work,
             count = commands.recv_many(arrived, PER_TURN) => if count == 0 { Turn::End } else { Turn::Work },
@@ -96,7 +95,7 @@ mod tests {
             assert!(begin.elapsed() < WAIT_TIMEOUT, "housekeeping {kept} times beside {handled} commands");
             commands.try_send(Command::PeerClosed(PeerId(1))).expect("every turn takes all of them");
             events.send(Event::ThreadDied("none")).expect("it is open");
-            kept += u32::from(intake.next_turn(Some(begin)).await == Turn::KeepHouse);
+            kept += u32::from(intake.next_turn(Some(begin)).await == Turn::Housekeeping);
             handled += intake.arrived.drain(..).len();
             assert_eq!(intake.happened.drain(..).len(), 1, "nor does it keep them waiting");
         }

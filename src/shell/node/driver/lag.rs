@@ -32,7 +32,7 @@ impl LagTracker {
     }
 }
 
-/// A group as its leader sees it.
+/// A group's replication progress on its leader.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Progress {
     commit: Index,

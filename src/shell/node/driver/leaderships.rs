@@ -1,6 +1,6 @@
-//! Spreading leaderships. Each group has a [preferred leader](preferred_leaders) among the nodes that do not
-//! [delay elections](kotoba_rpc::types::RaftTuning::election_delay). Whoever leads in its place hands over, one group after the other,
-//! when the cluster has been quiet for a while. That is so after a node came, came back or recovered.
+//! Leader balancing. Each group has a [preferred leader](preferred_leaders) among the nodes that do not
+//! [delay elections](kotoba_rpc::types::RaftTuning::election_delay). Once the cluster has been stable for a while after a node joined,
+//! returned or recovered, other leaders transfer their groups to it, one at a time.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,55 +11,55 @@ use tokio::time::Instant;
 
 use super::Driver;
 
-/// How long all must have been quiet, in election time-outs: half a minute with the default settings.
-const QUIET_ELECTIONS: u32 = 50;
+/// How long the cluster must be stable, in election timeouts: half a minute with the default settings.
+const STABLE_ELECTIONS: u32 = 50;
 
-/// Groups of further databases that are handed over in one round. There may be thousands.
+/// Transfers per round for groups of non-default databases, of which there may be thousands.
 const DATABASE_TRANSFERS: usize = 16;
 
-/// What this node knows of the quiet.
+/// Tracks how long peers and leaderships have been stable.
 #[derive(Debug, Default)]
 pub(super) struct Leaderships {
     /// Since when each node has been connected and fit without a break.
     connected: BTreeMap<PeerId, Instant>,
     /// Since when this node has led each group.
     led: BTreeMap<GroupId, Instant>,
-    /// Nothing is handed over before: the last attempt came to nothing.
+    /// No transfer starts before this time, because the last one failed.
     pause: Option<Instant>,
     preferred: BTreeMap<GroupId, PeerId>,
-    /// The map's epoch, the feature level and the hesitant nodes from which `preferred` was computed.
+    /// The map's epoch, the feature level and the nodes with an election delay, from which `preferred` was computed.
     basis: (u64, FeatureLevel, Vec<PeerId>),
 }
 
 impl Leaderships {
-    /// Whether a group may have to be handed over.
+    /// Whether a group may need a transfer.
     pub(super) fn watches(&self, group: GroupId) -> bool {
         self.led.contains_key(&group)
     }
 
-    /// Notes who is connected and what is led now.
-    fn look(&mut self, now: Instant, connected: &[PeerId], led: &[GroupId]) {
-        keep(&mut self.connected, now, connected);
-        keep(&mut self.led, now, led);
+    /// Records the currently connected peers and led groups.
+    fn observe(&mut self, now: Instant, connected: &[PeerId], led: &[GroupId]) {
+        track(&mut self.connected, now, connected);
+        track(&mut self.led, now, led);
     }
 
-    /// Whether this node may hand the group over to that one.
-    fn is_quiet(&self, now: Instant, quiet: Duration, group: GroupId, peer: PeerId) -> bool {
-        let lasts = |since: Option<&Instant>| since.is_some_and(|since| now.duration_since(*since) >= quiet);
+    /// Whether the peer and the leadership have been stable for long enough to transfer the group.
+    fn is_stable(&self, now: Instant, stable: Duration, group: GroupId, peer: PeerId) -> bool {
+        let lasts = |since: Option<&Instant>| since.is_some_and(|since| now.duration_since(*since) >= stable);
         lasts(self.connected.get(&peer)) && lasts(self.led.get(&group))
     }
 }
 
-/// Forgets what is not there any more, and notes since when the rest is. There may be thousands: they come in order.
-fn keep<K: Copy + Ord>(since: &mut BTreeMap<K, Instant>, now: Instant, there: &[K]) {
-    since.retain(|key, _| there.binary_search(key).is_ok());
-    for &key in there {
+/// Drops the absent keys, and records when new ones first appeared. `present` is sorted, because there may be thousands.
+fn track<K: Copy + Ord>(since: &mut BTreeMap<K, Instant>, now: Instant, present: &[K]) {
+    since.retain(|key, _| present.binary_search(key).is_ok());
+    for &key in present {
         since.entry(key).or_insert(now);
     }
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// Hands over a few of the groups that another node should lead.
+    /// Transfers a few of the groups that another node should lead.
     pub(super) fn spread_leaderships(&mut self, groups: &[GroupId]) {
         let now = Instant::now();
         self.update_preferred_leaders();
@@ -78,14 +78,14 @@ impl<V: Send + 'static> Driver<V> {
                 || self.leaderships.preferred.get(group) != Some(&self.shared.peer)
         };
         let led: Vec<GroupId> = groups.iter().copied().filter(leads).filter(may_move).collect();
-        self.leaderships.look(now, &connected, &led);
+        self.leaderships.observe(now, &connected, &led);
         if self.leaderships.pause.is_some_and(|until| now < until) {
             return;
         }
-        let quiet = self.quiet_time();
+        let stable = self.stable_time();
         let of = |is_default| {
             let groups = led.iter().filter(move |group| LayoutId::of(**group).is_genesis() == is_default);
-            groups.filter_map(|group| Some((*group, self.rightful_leader(*group, now, quiet)?)))
+            groups.filter_map(|group| Some((*group, self.transfer_target(*group, now, stable)?)))
         };
         for (group, to) in Vec::from_iter(of(true).take(1).chain(of(false).take(DATABASE_TRANSFERS))) {
             tracing::info!(%group, %to, "handing leadership over to the one who should have it");
@@ -96,15 +96,15 @@ impl<V: Send + 'static> Driver<V> {
                 .replica(group)
                 .is_some_and(|replica| replica.handing_over_to().is_some());
             if !begins {
-                self.leaderships.pause = Some(now + quiet);
+                self.leaderships.pause = Some(now + stable);
             }
         }
     }
 
     fn update_preferred_leaders(&mut self) {
-        let hesitant =
+        let delayed =
             self.meta.active().map(|(peer, _)| peer).filter(|peer| self.has_election_delay(*peer)).collect();
-        let basis: (_, _, Vec<_>) = (self.meta.map.epoch, self.shared.level(), hesitant);
+        let basis: (_, _, Vec<_>) = (self.meta.map.epoch, self.shared.level(), delayed);
         if self.leaderships.basis != basis {
             self.leaderships.preferred = preferred_leaders(
                 &self.meta.map,
@@ -116,12 +116,12 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    fn quiet_time(&self) -> Duration {
-        self.settings.replica.election() * QUIET_ELECTIONS
+    fn stable_time(&self) -> Duration {
+        self.settings.replica.election() * STABLE_ELECTIONS
     }
 
-    /// The replica that should lead a group that this node leads, where it could begin now.
-    fn rightful_leader(&self, group: GroupId, now: Instant, quiet: Duration) -> Option<ReplicaId> {
+    /// The preferred leader of a locally led group, if it is ready to take over.
+    fn transfer_target(&self, group: GroupId, now: Instant, stable: Duration) -> Option<ReplicaId> {
         let descriptor = self.meta.map.group(group).filter(|descriptor| descriptor.is_settled())?;
         // A node of low priority does not wait for an unfit one to recover.
         let is_skipped =
@@ -137,7 +137,7 @@ impl<V: Send + 'static> Driver<V> {
         let replica = self.replicas.node().replica(group)?;
         let ready = replica.has_caught_up(first.replica)
             && replica.handing_over_to().is_none()
-            && self.leaderships.is_quiet(now, quiet, group, first.peer);
+            && self.leaderships.is_stable(now, stable, group, first.peer);
         ready.then_some(first.replica)
     }
 
@@ -149,10 +149,10 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Leadership was not taken over: whoever should have it is left alone for a while.
+    /// Pauses balancing after a transfer has timed out.
     pub(super) fn note_transfer(&mut self, outcome: TransferOutcome) {
         if outcome == TransferOutcome::TimedOut {
-            self.leaderships.pause = Some(Instant::now() + self.quiet_time());
+            self.leaderships.pause = Some(Instant::now() + self.stable_time());
         }
     }
 }
@@ -162,20 +162,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_break_begins_the_quiet_anew() {
-        let (begin, quiet) = (Instant::now(), Duration::from_secs(30));
+    async fn an_interruption_restarts_the_stable_period() {
+        let (begin, stable) = (Instant::now(), Duration::from_secs(30));
         let after = |seconds| begin + Duration::from_secs(seconds);
         let (group, peer, other) = (GroupId(1), PeerId(2), PeerId(3));
         let mut leaderships = Leaderships::default();
-        leaderships.look(begin, &[peer, other], &[group]);
-        leaderships.look(after(10), &[peer], &[group]);
-        leaderships.look(after(20), &[peer, other], &[group]);
-        assert!(!leaderships.is_quiet(after(29), quiet, group, peer), "too soon");
-        assert!(leaderships.is_quiet(after(30), quiet, group, peer));
-        assert!(!leaderships.is_quiet(after(49), quiet, group, other), "it was away");
-        assert!(leaderships.is_quiet(after(50), quiet, group, other));
-        leaderships.look(after(60), &[peer, other], &[]);
-        leaderships.look(after(61), &[peer, other], &[group]);
-        assert!(!leaderships.is_quiet(after(62), quiet, group, peer), "another led meanwhile");
+        leaderships.observe(begin, &[peer, other], &[group]);
+        leaderships.observe(after(10), &[peer], &[group]);
+        leaderships.observe(after(20), &[peer, other], &[group]);
+        assert!(!leaderships.is_stable(after(29), stable, group, peer), "too soon");
+        assert!(leaderships.is_stable(after(30), stable, group, peer));
+        assert!(!leaderships.is_stable(after(49), stable, group, other), "it was away");
+        assert!(leaderships.is_stable(after(50), stable, group, other));
+        leaderships.observe(after(60), &[peer, other], &[]);
+        leaderships.observe(after(61), &[peer, other], &[group]);
+        assert!(!leaderships.is_stable(after(62), stable, group, peer), "another led meanwhile");
     }
 }

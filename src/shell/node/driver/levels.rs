@@ -1,4 +1,4 @@
-//! Bringing partitions to the cluster's feature level.
+//! Raises partitions to the cluster's feature level.
 
 use kotoba_consensus::raft::{GroupId, RoleKind};
 use kotoba_graph::level_entry;
@@ -10,8 +10,7 @@ use super::Driver;
 use crate::handle::Responder;
 
 impl<V: Send + 'static> Driver<V> {
-    /// Enters the cluster's level into the log of each partition that is led here and has a lower one. What was lost on
-    /// the way is entered again: the state still asks for it.
+    /// Proposes the cluster's level to each locally led partition with a lower one. A lost proposal is repeated in a later round.
     pub(super) fn raise_partitions(&mut self, groups: &[GroupId]) {
         let level = self.shared.level();
         let mut below = Vec::new();
@@ -31,7 +30,7 @@ impl<V: Send + 'static> Driver<V> {
             }
         }
         for (group, to) in below {
-            self.gather_proposal(group, level_entry(level), WriteScope::All, Responder::One(to));
+            self.enqueue_proposal(group, level_entry(level), WriteScope::All, Responder::One(to));
         }
     }
 }

@@ -1,8 +1,7 @@
-//! Changing the members of groups until they are where the map wants them.
+//! Reconciles each group's membership with the partition map.
 //!
-//! A group's leader takes the next safe step, again and again, and reports when none is left. The node that
-//! leads the meta group proposes what it is told, and what should move next. Nobody waits for an answer:
-//! what was lost on the way is done again, because the state still asks for it.
+//! A group's leader repeatedly makes the next safe configuration change, and reports when it is done. The meta group's leader proposes
+//! these reports and the next replica moves. Nothing waits for a reply: the loop is level-triggered, so a lost step is repeated.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,11 +18,11 @@ use tokio::{sync::oneshot, time::Instant};
 use super::Driver;
 use crate::handle::Responder;
 
-/// How often groups in change are looked at.
-const LOOK: Duration = Duration::from_millis(50);
-/// The same while all moves wait for room.
-const ROOM_LOOK: Duration = Duration::from_secs(1);
-/// The pause after the first report of a group's members; each further one doubles it.
+/// How often groups with pending changes are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The check interval while all moves wait for disk space.
+const DISK_FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The backoff after the first report of a group's members. It doubles with each report.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long the removal of a connected node waits for it to drain its clients.
@@ -31,73 +30,72 @@ const DRAIN_WAIT_MAX: Duration = Duration::from_secs(6);
 /// Groups reported in one turn.
 const REPORTS_MAX: usize = 512;
 
-/// When the members of which group are to be reported again.
+/// The retry schedule of each group's membership report.
 #[derive(Debug, Default)]
 pub(super) struct Reports(BTreeMap<GroupId, Report>);
 
 #[derive(Clone, Copy, Debug)]
 struct Report {
-    made: u32,
+    attempts: u32,
     next: Instant,
 }
 
 impl Reports {
-    /// Whether a group's members are to be reported now.
     fn is_due(&self, group: GroupId, now: Instant) -> bool {
         self.0.get(&group).is_none_or(|report| report.next <= now)
     }
 
-    /// Notes that they were.
-    fn made(&mut self, group: GroupId, now: Instant) {
-        let report = self.0.entry(group).or_insert(Report { made: 0, next: now });
-        report.next = now + PAUSE_MIN.saturating_mul(1 << report.made.min(16)).min(PAUSE_MAX);
-        report.made = report.made.saturating_add(1);
+    /// Records that a report was sent, and backs off.
+    fn record_attempt(&mut self, group: GroupId, now: Instant) {
+        let report = self.0.entry(group).or_insert(Report { attempts: 0, next: now });
+        report.next = now + PAUSE_MIN.saturating_mul(1 << report.attempts.min(16)).min(PAUSE_MAX);
+        report.attempts = report.attempts.saturating_add(1);
     }
 
-    /// How often the most patient of these groups was reported.
-    fn most_made(&self, groups: &[GroupMembers]) -> u32 {
+    /// The highest attempt count among these groups.
+    fn max_attempts(&self, groups: &[GroupMembers]) -> u32 {
         groups
             .iter()
             .filter_map(|report| self.0.get(&report.group))
-            .map(|report| report.made)
+            .map(|report| report.attempts)
             .max()
             .unwrap_or(0)
     }
 
-    /// Forgets groups of which there is nothing to report.
+    /// Drops the groups that have nothing to report.
     fn keep(&mut self, groups: &[GroupMembers]) {
         self.0.retain(|group, _| groups.iter().any(|report| report.group == *group));
     }
 }
 
-/// What is on its way.
+/// The replica moves in progress.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
-    /// Groups that have not taken in their last change.
+    /// Groups whose last membership change is not complete.
     unsettled: Vec<GroupId>,
-    /// The state may ask for further moves.
+    /// The map may need further moves.
     unplanned: bool,
-    next_look: Option<Instant>,
+    next_check: Option<Instant>,
     reports: Reports,
-    /// Why the last change of a group's members was refused, where its leader has to wait for others.
+    /// Why a group's last configuration change was refused, if its leader has to wait for other replicas.
     waiting: BTreeMap<GroupId, ReconfigurationRefusal>,
-    /// The members for whose room replicas wait, as far as that was logged.
+    /// The members whose full disks block moves, and for which a warning was logged.
     too_full: BTreeSet<PeerId>,
     /// When the removal of each leaving node was first planned.
     removals: BTreeMap<PeerId, Instant>,
 }
 
 impl Moves {
-    /// The meta group decided something.
+    /// Handles a new meta state.
     pub(super) fn follow(&mut self, meta: &MetaState) {
         let unsettled = meta.map.groups.iter().filter(|group| !group.is_settled());
         self.unsettled = unsettled.map(|group| group.group).collect();
         self.waiting.retain(|group, _| self.unsettled.contains(group));
         self.unplanned = true;
-        self.next_look = None;
+        self.next_check = None;
     }
 
-    /// A group's leader cannot take its next step, and tries again: its operator is told once.
+    /// Warns once that a group's configuration change is blocked. The leader keeps retrying.
     pub(super) fn refused(&mut self, group: GroupId, why: ReconfigurationRefusal) {
         let waits = matches!(
             why,
@@ -108,30 +106,30 @@ impl Moves {
         }
     }
 
-    /// The meta group has another leader: who knows what the last one proposed.
+    /// Replans after the meta group's leader has changed, since the previous leader's proposals are unknown.
     pub(super) fn plan_again(&mut self) {
         self.unplanned = true;
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        (self.unplanned || !self.unsettled.is_empty()) && self.next_look.is_none_or(|at| at <= now)
+        (self.unplanned || !self.unsettled.is_empty()) && self.next_check.is_none_or(|at| at <= now)
     }
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// Looks after what is on its way, where anything is.
-    pub(super) fn look_after_moves(&mut self) {
+    /// Drives the pending moves, if a check is due.
+    pub(super) fn advance_moves(&mut self) {
         let now = Instant::now();
         if !self.moves.is_due(now) {
             return;
         }
-        self.moves.next_look = Some(now + LOOK);
+        self.moves.next_check = Some(now + CHECK_INTERVAL);
         self.change_members_of(&self.moves.unsettled.clone());
         self.report_members(now);
         self.plan_moves();
     }
 
-    /// Takes the next step in those that are led here, whether or not the map thinks that there is one.
+    /// Proposes the next configuration change in each locally led group, even if the map considers it settled.
     pub(super) fn change_members_of(&mut self, groups: &[GroupId]) {
         for &group in groups {
             let Some(change) = self.next_change(group) else { continue };
@@ -150,14 +148,14 @@ impl<V: Send + 'static> Driver<V> {
         if !status.configuration_committed {
             return None;
         }
-        let answers = |member| match self.replicas.node().peer_of(group, member) {
+        let is_reachable = |member| match self.replicas.node().peer_of(group, member) {
             Some(peer) => peer == self.shared.peer || self.peers.is_connected(peer),
             None => false,
         };
-        next_step_by_map(&status.configuration, &desired, |member| replica.has_caught_up(member), answers)
+        next_step_by_map(&status.configuration, &desired, |member| replica.has_caught_up(member), is_reachable)
     }
 
-    /// Reports groups led here that have the members the map wants, where the map does not know it.
+    /// Reports the locally led groups that have reached their desired membership, unless the map already records that.
     fn report_members(&mut self, now: Instant) {
         let mut reports = self.members_to_report();
         self.moves.reports.keep(&reports);
@@ -166,9 +164,9 @@ impl<V: Send + 'static> Driver<V> {
         if reports.is_empty() {
             return;
         }
-        let Some(to) = self.meta_leader(self.moves.reports.most_made(&reports)) else { return };
+        let Some(to) = self.meta_leader(self.moves.reports.max_attempts(&reports)) else { return };
         for report in &reports {
-            self.moves.reports.made(report.group, now);
+            self.moves.reports.record_attempt(report.group, now);
         }
         tracing::debug!(%to, ?reports, "reporting members");
         if to == self.shared.peer {
@@ -189,8 +187,7 @@ impl<V: Send + 'static> Driver<V> {
         self.moves.unsettled.iter().filter_map(report).collect()
     }
 
-    /// The node that leads the meta group. Where this one has no replica of it that knows: one that should
-    /// have, another at each attempt.
+    /// The meta group's leader. If no local replica knows it, cycles through the group's replicas with each attempt.
     fn meta_leader(&self, attempt: u32) -> Option<PeerId> {
         let known = self.replicas.node().replica(GroupId::META).and_then(|replica| replica.role().leader);
         if let Some(leader) = known {
@@ -200,8 +197,8 @@ impl<V: Send + 'static> Driver<V> {
         places.get(attempt as usize % places.len()).map(|place| place.peer)
     }
 
-    /// Proposes what the map does not know yet. Where this node does not lead the meta group that is
-    /// refused, and whoever reported does it again.
+    /// Proposes the reports that the map does not record yet. If this node does not lead the meta group, they are refused and the sender
+    /// retries.
     pub(super) fn on_members(&mut self, reports: Vec<GroupMembers>) {
         for GroupMembers { group, voters, learners } in reports {
             if self.meta.map.group(group).is_some_and(|group| !group.is_settled()) {
@@ -210,7 +207,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Where this node leads the meta group: proposes what should move next.
+    /// Proposes the next replica moves, if this node leads the meta group.
     fn plan_moves(&mut self) {
         let leads =
             self.replicas.node().replica(GroupId::META).is_some_and(|it| it.role().role == RoleKind::Leader);
@@ -222,7 +219,7 @@ impl<V: Send + 'static> Driver<V> {
         let capacities = self.shared.disks.capacities();
         let (commands, mut too_full) = plan.next_commands_within(&capacities);
         if commands.is_empty() && !too_full.is_empty() {
-            // The others have yet to report.
+            // The other members have not reported their capacity yet.
             too_full.retain(|peer| capacities.0.contains_key(peer));
             for peer in too_full.difference(&self.moves.too_full) {
                 let node = &meta.members[peer].node;
@@ -230,10 +227,10 @@ impl<V: Send + 'static> Driver<V> {
                     "replicas wait for room on the disk of node {node}; next: enlarge it, or add a node"
                 );
             }
-            (self.moves.too_full, self.moves.next_look) = (too_full, Some(Instant::now() + ROOM_LOOK));
+            (self.moves.too_full, self.moves.next_check) = (too_full, Some(Instant::now() + DISK_FULL_CHECK_INTERVAL));
             return;
         }
-        // What is proposed changes the state, or the next look proposes it again.
+        // A proposal either changes the state, or is repeated at the next check.
         self.moves.unplanned = !commands.is_empty();
         self.moves.too_full.retain(|peer| too_full.contains(peer));
         self.moves.removals.retain(|&peer, _| commands.contains(&MetaCommand::RemoveNode { peer }));
@@ -254,9 +251,9 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn propose_to_meta(&mut self, command: &MetaCommand) {
-        // Nobody waits for the answer: the map tells.
+        // The reply is not needed: the map shows the result.
         let (to, _) = oneshot::channel();
-        self.gather_proposal(GroupId::META, command.encode().into(), WriteScope::All, Responder::One(to));
+        self.enqueue_proposal(GroupId::META, command.encode().into(), WriteScope::All, Responder::One(to));
     }
 }
 
@@ -269,12 +266,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_report_is_repeated_ever_more_rarely_until_there_is_nothing_to_say() {
+    async fn reports_back_off_until_there_is_nothing_to_report() {
         let (mut reports, begin) = (Reports::default(), Instant::now());
         let (mut now, mut pauses) = (begin, Vec::new());
         for _ in 0..10 {
             assert!(reports.is_due(GroupId(1), now));
-            reports.made(GroupId(1), now);
+            reports.record_attempt(GroupId(1), now);
             let next = reports.0[&GroupId(1)].next;
             assert!(!reports.is_due(GroupId(1), next - Duration::from_millis(1)));
             pauses.push((next - now).as_secs());
@@ -283,7 +280,7 @@ mod tests {
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60, 60, 60]);
         assert!(reports.is_due(GroupId(2), begin), "another group's reports are its own");
         reports.keep(&[members(1)]);
-        assert_eq!(reports.most_made(&[members(1), members(2)]), 10);
+        assert_eq!(reports.max_attempts(&[members(1), members(2)]), 10);
         reports.keep(&[members(2)]);
         assert!(reports.is_due(GroupId(1), begin), "when it has something to say again it begins anew");
     }

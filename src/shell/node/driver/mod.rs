@@ -1,10 +1,9 @@
 //! The driver loop: the one task that owns a node's pure state.
 //!
-//! It drains what has happened (requests, peers' frames, completions, deadlines), hands it to the
-//! core one input at a time, and carries out what the core wants: writes to the log writer,
-//! messages to the peer streams, committed entries to the applier. Batching falls out of draining:
-//! all proposals that wait for a group become one, and all writes of all groups become one batch
-//! with one flush. The [`ReplicaSet`] decides what may follow what; the driver only schedules its directives.
+//! Each turn drains the pending inputs (requests, peers' frames, completions, deadlines), feeds them to the core one at a time, and
+//! dispatches its outputs: writes to the WAL writer, messages to the peer streams, committed entries to the applier. Draining gives
+//! batching: all queued proposals of a group become one, and the writes of all groups become one batch with one flush. The [`ReplicaSet`]
+//! enforces the ordering rules; the driver only schedules its directives.
 
 mod apply;
 mod catch_up;
@@ -73,13 +72,13 @@ use super::{
     handle::{Command, Responder, Shared, status::GroupFault},
     peers::Peers,
     state::{
-        applier::{ApplyEvent, Job, Portion},
+        applier::{ApplyEvent, Job, GroupEntries},
         snapshots::{BuildJob, SnapshotEvent, SnapshotJob},
         worker::Worker,
     },
 };
 
-/// How often members, compaction and the like are looked after.
+/// The interval of periodic maintenance.
 const HOUSEKEEPING: Duration = Duration::from_millis(500);
 
 /// Completions: what the node's other threads report.
@@ -97,7 +96,7 @@ pub(crate) enum Event {
     ThreadDied(&'static str),
 }
 
-/// What a driver is made of.
+/// The arguments of [`Driver::new`].
 pub(crate) struct Parts<V> {
     pub(crate) replicas: ReplicaSet,
     pub(crate) clock: Clock,
@@ -108,14 +107,14 @@ pub(crate) struct Parts<V> {
     pub(crate) snapshots: Worker<SnapshotJob>,
     pub(crate) builder: Worker<BuildJob<V>>,
     pub(crate) peers: Peers,
-    pub(crate) room: Arc<DiskSpaceMonitor>,
+    pub(crate) disk_space: Arc<DiskSpaceMonitor>,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) events: mpsc::UnboundedReceiver<Event>,
     pub(crate) settings: DriverSettings,
     pub(crate) groups: Vec<HeldGroup>,
 }
 
-/// A replica of this node as its disk left it.
+/// A local replica as recovered from disk.
 #[derive(Debug)]
 pub(crate) struct HeldGroup {
     pub(crate) group: GroupId,
@@ -123,19 +122,17 @@ pub(crate) struct HeldGroup {
     pub(crate) applied: Index,
     /// State digest at `applied`.
     pub(crate) digest: u128,
-    /// Feature level there.
+    /// Feature level at `applied`.
     pub(crate) level: FeatureLevel,
-    /// The clock of transactions there.
+    /// The partition clock at `applied`.
     pub(crate) clock: Timestamp,
     pub(crate) seal: Seal,
     /// The state of a control group.
     pub(crate) control: Option<ControlState>,
-    /// What is damaged.
     pub(crate) fault: Option<GroupFault>,
 }
 
 impl HeldGroup {
-    /// A replica that knows nothing.
     fn empty(group: GroupId, id: ReplicaId) -> Self {
         let (applied, level, clock) = (Index::ZERO, FeatureLevel::FIRST, Timestamp::ZERO);
         Self {
@@ -152,18 +149,17 @@ impl HeldGroup {
     }
 }
 
-/// What a driver needs to know of the node's settings.
 #[derive(Clone, Debug)]
 pub(crate) struct DriverSettings {
     pub(crate) persist_interval: Duration,
     /// Payload bytes that each group's log may keep for followers that are behind.
     pub(crate) keep_bytes: u64,
-    /// Segments the log may have before the state is made durable out of turn.
+    /// The number of WAL segments at which a store flush is forced.
     pub(crate) segments_max: u64,
     pub(crate) segment_bytes: u64,
     pub(crate) replica: super::driver::ReplicaSettings,
     pub(crate) snapshots_dir: std::path::PathBuf,
-    /// `ReplicationConfig::failure_rate`: the simulator's.
+    /// `ReplicationConfig::failure_rate`, which only the simulator uses.
     pub(crate) failure_rate: f32,
 }
 
@@ -171,7 +167,7 @@ pub(crate) struct DriverSettings {
 pub(crate) struct Driver<V> {
     replicas: ReplicaSet,
     clock: Clock,
-    /// The time of this turn, taken after all that it handles has arrived: leases rest on that.
+    /// The time of this turn. Lease safety requires that it is read after all of the turn's inputs have arrived.
     now: Now,
     shared: Arc<Shared>,
     wal: WalHandle<u64>,
@@ -181,14 +177,14 @@ pub(crate) struct Driver<V> {
     builder: Worker<BuildJob<V>>,
     peers: Peers,
     settings: DriverSettings,
-    room: Arc<DiskSpaceMonitor>,
+    disk_space: Arc<DiskSpaceMonitor>,
     full: disk::Full,
     groups: GroupMap<GroupState>,
-    /// Replicas that are still to begin here, and may have lived here before without this node remembering it.
+    /// Replicas not started yet, which may have existed here before the node lost its map.
     forgotten: BTreeMap<GroupId, ReplicaId>,
     deferred_applies: apply::DeferredApplies,
     /// Committed entries of this turn, submitted together at its end.
-    applying: Vec<Portion>,
+    applying: Vec<GroupEntries>,
     applying_bytes: u64,
     proposals: Proposals,
     unary: Unary,
@@ -236,7 +232,7 @@ impl<V: Send + 'static> Driver<V> {
             builder: parts.builder,
             peers: parts.peers,
             settings: parts.settings,
-            room: parts.room,
+            disk_space: parts.disk_space,
             full: disk::Full::default(),
             groups,
             forgotten: BTreeMap::new(),
@@ -283,7 +279,7 @@ impl<V: Send + 'static> Driver<V> {
                 );
             }
             match turn {
-                Turn::KeepHouse => self.keep_house(),
+                Turn::Housekeeping => self.run_housekeeping(),
                 Turn::Work => {}
                 Turn::End => break,
             }
@@ -295,9 +291,9 @@ impl<V: Send + 'static> Driver<V> {
                 self.on_command(command);
                 self.follow_directives();
             }
-            self.look_after_moves();
-            self.propose_gathered();
-            self.apply_gathered();
+            self.advance_moves();
+            self.propose_batches();
+            self.apply_deferred();
             if self.replicas.node().deadline().is_some_and(|at| at <= self.now.monotonic) {
                 self.step(NodeInput::Tick);
             }
@@ -309,8 +305,8 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// At the first start of a cluster each group's preferred leader stands at once, so that leaders
-    /// are spread and nobody waits for a time-out.
+    /// At a cluster's first start each group's preferred leader campaigns at once, which spreads the leaders and avoids an election
+    /// timeout.
     fn first_campaigns(&mut self) {
         let leaders =
             preferred_leaders(&self.meta.map, &self.shared.directory(), |_| true, FeatureLevel::CURRENT);
@@ -330,7 +326,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Hands what the turn has gathered to the other threads.
+    /// Submits this turn's writes and committed entries to the other threads.
     fn end_turn(&mut self) {
         self.follow_directives();
         while !self.replicas.queued_writes().is_empty() {
@@ -340,8 +336,7 @@ impl<V: Send + 'static> Driver<V> {
         self.submit_entries();
     }
 
-    /// Hands one input to the core and carries out what follows. Where an invariant of a group
-    /// does not hold, that group is taken out and the others go on.
+    /// Feeds one input to the core and handles its outputs. A group that violates an invariant is quarantined, and the others continue.
     fn step(&mut self, input: NodeInput) {
         let now = self.now;
         watcher::given(now, &input, self.replicas.node());
@@ -367,12 +362,11 @@ impl<V: Send + 'static> Driver<V> {
         self.fail(group, &GroupFault::new(ErrorCode::Quarantined, what));
     }
 
-    /// Takes a group of this node out of service: whoever waits for it is told, and what comes goes to
-    /// other nodes.
+    /// Takes a local replica out of service. Its waiters get an error, and new requests are routed to other nodes.
     fn fail(&mut self, group: GroupId, fault: &GroupFault) {
         tracing::error!("{}", fault.error(group).report());
         if self.suspended.remove(&group).is_some() {
-            // So that an import under way is not taken for its leader's snapshot.
+            // An import in progress must not be mistaken for the leader's snapshot.
             self.replicas.stop(group);
         }
         if let Some(state) = self.groups.get_mut(&group) {
@@ -387,11 +381,11 @@ impl<V: Send + 'static> Driver<V> {
         match event {
             Event::Wal(WalEvent::Completed(completion)) => {
                 self.on_written(&completion.tags, &completion.result);
-                self.look_at_log();
+                self.check_log_size();
             }
             Event::Wal(WalEvent::Full(full)) => {
                 self.full.log = full;
-                self.on_room_changed();
+                self.on_disk_space_changed();
             }
             Event::CommitsStored(result) => self.commits.on_stored(&result),
             Event::Apply(event) => self.on_applied(event),
@@ -400,7 +394,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Nothing that needs the thread can be done any more: every group stops, and says so.
+    /// Fails every group, because all of them depend on the thread.
     fn on_thread_died(&mut self, thread: &str) {
         let what = format!("the thread {thread:?} of this node panicked, restart the node");
         let fault = GroupFault::new(ErrorCode::Internal, what);
@@ -415,13 +409,13 @@ impl<V: Send + 'static> Driver<V> {
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Propose { group, entry, responder } => {
-                self.gather_proposal(group, entry, WriteScope::All, responder);
+                self.enqueue_proposal(group, entry, WriteScope::All, responder);
             }
             Command::Enter { group, entry, changes, single_node, reply } => match single_node.as_deref() {
                 Some((single_node, read)) => {
                     self.propose_single_node(group, entry, changes, *single_node, read, reply);
                 }
-                None => self.gather_proposal(group, entry, changes, Responder::One(reply)),
+                None => self.enqueue_proposal(group, entry, changes, Responder::One(reply)),
             },
             Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, None, reply),
             Command::WaitApplied { group, index, reply } => self.await_applied(group, index, reply),
@@ -436,7 +430,7 @@ impl<V: Send + 'static> Driver<V> {
             Command::Consensus { group, message, payloads, reply } => {
                 self.on_unary(group, message, payloads, reply);
             }
-            Command::AdoptMeta(meta) => self.adopt_told_meta(&meta),
+            Command::AdoptMeta(meta) => self.adopt_remote_meta(&meta),
             Command::TakeOut { group, replica, fault } => {
                 let is_it = |state: &GroupState| state.id == replica && state.fault().is_none();
                 if self.groups.get(&group).is_some_and(is_it) {
@@ -456,7 +450,7 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Answers who waits, makes everything durable and ends the threads.
+    /// Replies to the waiters, makes everything durable and joins the threads.
     async fn stop(
         mut self,
         mut events: mpsc::UnboundedReceiver<Event>,
@@ -465,7 +459,7 @@ impl<V: Send + 'static> Driver<V> {
         for (_, state) in self.groups.iter_mut() {
             state.abandon_after(Index::ZERO);
         }
-        self.room.give_up();
+        self.disk_space.give_up();
         self.applier.send(Job::Stop);
         self.record_commits(&Vec::from_iter(self.groups.keys().copied()));
         let Self { wal, commits, applier, snapshots, builder, .. } = self;
@@ -481,7 +475,7 @@ impl<V: Send + 'static> Driver<V> {
         if let Err(error) = wal.close().await {
             tracing::error!("the log was not written to its end: {error}");
         }
-        // Who asked may be gone.
+        // The caller may have stopped waiting.
         let _ = done.send(());
     }
 }

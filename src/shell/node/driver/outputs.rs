@@ -46,7 +46,7 @@ impl<V: Send + 'static> Driver<V> {
             Output::Proposed { first, last, .. } => self.on_proposed(group, first, last),
             Output::ProposalRefused { reason, .. } => self.on_proposal_refused(group, reason),
             Output::ReadReady { read, index } => self.on_read_ready(read, index),
-            // Asked again, it is confirmed like any other: a node's clock has no bounds of wall time.
+            // A retry is confirmed like any other read: a node's clock has no wall-time bounds.
             Output::ReadInherited { read, .. } => {
                 self.on_read_refused(read, Refusal::Busy(BusyReason::ReadsWaiting));
             }
@@ -74,7 +74,7 @@ impl<V: Send + 'static> Driver<V> {
             // It may inherit abandoned locks, or an unfinished schema change.
             state.layout.database.touch();
             self.dispatch(group);
-            self.begin_to_lead(group, report.term);
+            self.on_became_leader(group, report.term);
         } else {
             state.abandon_after(state.committed);
         }
@@ -94,7 +94,7 @@ impl<V: Send + 'static> Driver<V> {
                 Some(partition) => ClusterEvent::PartitionLeaderElected(partition, node),
             };
             self.shared.metrics.leader_changes.inc();
-            // Nobody has to listen.
+            // There may be no subscriber.
             let _ = self.shared.events.send(event);
         }
     }
@@ -108,7 +108,7 @@ impl<V: Send + 'static> Driver<V> {
     fn build_snapshot(&mut self, group: GroupId) {
         let jobs = self.builder.sender();
         let to = ViewReceiver(Box::new(move |view| {
-            // A builder that is gone builds nothing.
+            // The builder may have stopped.
             let _ = jobs.send(BuildJob::Build { group, view });
         }));
         self.applier.send(Job::View { group, to });

@@ -16,25 +16,25 @@ use crate::{
 };
 
 /// The reply channel of a reader that awaits admission.
-pub(super) type Entry = oneshot::Sender<Result<Index, RequestError>>;
+pub(super) type ReaderReply = oneshot::Sender<Result<Index, RequestError>>;
 
 /// The state that this node keeps for a partition while it leads.
 #[derive(Debug)]
-pub(super) struct Led {
+pub(super) struct LeaderState {
     term: Term,
     pub(super) read_tracker: ReadTracker,
     /// The leader's timestamp has been requested.
-    is_asked: bool,
+    is_timestamp_requested: bool,
     /// Readers that are admitted as soon as the leader's own timestamp is in the log.
-    waiting: Vec<(Timestamp, Entry)>,
+    waiting: Vec<(Timestamp, ReaderReply)>,
 }
 
-impl Led {
+impl LeaderState {
     fn new(term: Term, inherited: Index) -> Self {
-        Self { term, read_tracker: ReadTracker::new(inherited), is_asked: false, waiting: Vec::new() }
+        Self { term, read_tracker: ReadTracker::new(inherited), is_timestamp_requested: false, waiting: Vec::new() }
     }
 
-    /// Tells waiting readers that this node no longer leads.
+    /// Fails the waiting readers after the loss of leadership.
     pub(super) fn end(self) {
         for (_, reader) in self.waiting {
             // The reader may have stopped waiting.
@@ -49,8 +49,8 @@ fn is_only_voter(replica: &Replica) -> bool {
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// This node has become the leader of a partition, or still is.
-    pub(super) fn begin_to_lead(&mut self, group: GroupId, term: Term) {
+    /// Sets up a partition's leader state. Does nothing if it exists for this term.
+    pub(super) fn on_became_leader(&mut self, group: GroupId, term: Term) {
         if group.is_control() {
             return;
         }
@@ -58,11 +58,11 @@ impl<V: Send + 'static> Driver<V> {
             return;
         };
         let Some(state) = self.groups.get_mut(&group) else { return };
-        if state.led.as_ref().is_some_and(|led| led.term == term) {
+        if state.leader_state.as_ref().is_some_and(|leader_state| leader_state.term == term) {
             return;
         }
         state.layout.database.append_counts().on_elected();
-        if let Some(before) = state.led.replace(Led::new(term, inherited)) {
+        if let Some(before) = state.leader_state.replace(LeaderState::new(term, inherited)) {
             before.end();
         }
         self.poll_read_tracker(group);
@@ -72,16 +72,16 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn poll_read_tracker(&mut self, group: GroupId) {
         let Some(state) = self.groups.get_mut(&group) else { return };
         let (applied, clock, has_clock) = (state.applied, state.clock, state.has_clock());
-        let Some(led) = &mut state.led else { return };
-        led.read_tracker.on_applied(applied, clock);
-        let opens = has_clock && !led.waiting.is_empty() && led.read_tracker.takes_readers(applied);
-        if led.read_tracker.needs_timestamp() && !led.is_asked {
-            led.is_asked = true;
+        let Some(leader_state) = &mut state.leader_state else { return };
+        leader_state.read_tracker.on_applied(applied, clock);
+        let opens = has_clock && !leader_state.waiting.is_empty() && leader_state.read_tracker.takes_readers(applied);
+        if leader_state.read_tracker.needs_timestamp() && !leader_state.is_timestamp_requested {
+            leader_state.is_timestamp_requested = true;
             // A stopping node needs no timestamp.
-            let _ = state.layout.timestamps_wanted.send((group.local(), led.term));
+            let _ = state.layout.timestamps_wanted.send((group.local(), leader_state.term));
         }
         if opens {
-            for (timestamp, reader) in std::mem::take(&mut led.waiting) {
+            for (timestamp, reader) in std::mem::take(&mut leader_state.waiting) {
                 self.admit_confirmed(group, timestamp, reader);
             }
         }
@@ -89,26 +89,26 @@ impl<V: Send + 'static> Driver<V> {
 
     /// Handles the timestamp of a partition's leader. `None`: the allocation failed.
     pub(super) fn on_timestamp(&mut self, group: GroupId, term: Term, timestamp: Option<Timestamp>) {
-        let Some(led) = self.led(group).filter(|led| led.term == term || mutant!(OldTermTimestampAccepted))
+        let Some(leader_state) = self.leader_state(group).filter(|leader_state| leader_state.term == term || mutant!(OldTermTimestampAccepted))
         else {
             return;
         };
         match timestamp {
             Some(timestamp) => {
                 probe::trace(Event::LeaderTimestamp { group, timestamp });
-                led.read_tracker.on_timestamp(timestamp);
-                self.propose_nothing(group);
+                leader_state.read_tracker.on_timestamp(timestamp);
+                self.propose_advance(group);
             }
             None => {
                 if !mutant!(LeaderTimestampNotRetried) {
-                    led.is_asked = false;
+                    leader_state.is_timestamp_requested = false;
                 }
                 self.poll_read_tracker(group);
             }
         }
     }
 
-    /// Admits a reader to partitions. Their leaderships are confirmed in one turn, so by one frame for each node.
+    /// Admits a reader to partitions. Their leaderships are confirmed in one turn, and thus with one frame per node.
     pub(super) fn admit_all(
         &mut self,
         groups: &[GroupId],
@@ -135,7 +135,7 @@ impl<V: Send + 'static> Driver<V> {
         let replica = self.replicas.node().replica(group)?;
         let state = self.groups.get_mut(&group);
         let state = state.filter(|state| state.fault().is_none() && state.has_clock())?;
-        let (read_tracker, last) = (&mut state.led.as_mut()?.read_tracker, replica.last().index);
+        let (read_tracker, last) = (&mut state.leader_state.as_mut()?.read_tracker, replica.last().index);
         let is_applied = state.applied >= last;
         let is_sure = window.is_some_and(|window| read_tracker.is_vouched_for(timestamp, window))
             || (is_applied && is_only_voter(replica));
@@ -152,28 +152,28 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     /// Admits a reader. Replies with the admission index once it is applied here: later intents commit above the reader's timestamp.
-    fn admit(&mut self, group: GroupId, timestamp: Timestamp, reader: Entry) {
-        let refuse = |reader: Entry, why| drop(reader.send(Err(why)));
+    fn admit(&mut self, group: GroupId, timestamp: Timestamp, reader: ReaderReply) {
+        let refuse = |reader: ReaderReply, why| drop(reader.send(Err(why)));
         let Some(state) = self.groups.get_mut(&group) else { return refuse(reader, RequestError::NotHere) };
         if let Some(fault) = state.fault() {
             let fault = RequestError::Faulted(fault.clone());
             return refuse(reader, fault);
         }
-        let Some(led) = &mut state.led else {
+        let Some(leader_state) = &mut state.leader_state else {
             return refuse(reader, RequestError::Refused(Refusal::NotLeader(None)));
         };
         state.layout.database.touch();
-        led.waiting.push((timestamp, reader));
+        leader_state.waiting.push((timestamp, reader));
         self.poll_read_tracker(group);
     }
 
-    fn admit_confirmed(&mut self, group: GroupId, timestamp: Timestamp, reader: Entry) {
+    fn admit_confirmed(&mut self, group: GroupId, timestamp: Timestamp, reader: ReaderReply) {
         let Some(last) = self.replicas.node().replica(group).map(|replica| replica.last().index) else {
             return;
         };
-        let admits = self.led(group).map(|led| {
-            led.read_tracker.admit(timestamp);
-            (led.term, timestamp)
+        let admits = self.leader_state(group).map(|leader_state| {
+            leader_state.read_tracker.admit(timestamp);
+            (leader_state.term, timestamp)
         });
         self.begin_read(group, ReadMode::Index, ReadUntil::Includes(last), admits, reader);
     }
@@ -188,16 +188,16 @@ impl<V: Send + 'static> Driver<V> {
         read: &[GroupId],
         reply: oneshot::Sender<ProposalResult>,
     ) {
-        // Gathered proposals would precede the commit in the log.
+        // Batched proposals would precede the commit in the log.
         self.propose_for(primary);
         let Some(layout) = self.groups.get(&primary).map(|state| Arc::clone(&state.layout)) else {
             return drop(reply.send(Err(RequestError::NotHere)));
         };
-        // Also the partitions that were not read: one may be the primary of an intent that was met.
+        // Check the unread partitions too: one may be the primary of an intent that the transaction met.
         let (database, mut partitions) = (&layout.database, layout.id.groups(layout.partitions));
         let leads_all = partitions.all(|group| {
             self.replicas.node().replica(group).is_some_and(is_only_voter)
-                && self.groups.get(&group).is_some_and(|state| state.led.is_some() && state.has_clock())
+                && self.groups.get(&group).is_some_and(|state| state.leader_state.is_some() && state.has_clock())
         });
         let level = self.shared.level();
         let is_upgrading = (layout.id.groups(layout.partitions))
@@ -211,34 +211,34 @@ impl<V: Send + 'static> Driver<V> {
             return drop(reply.send(Err(RequestError::Refused(Refusal::NotLeader(None)))));
         };
         for group in read.iter().chain([&primary]) {
-            self.led(*group).expect("this node leads all partitions").read_tracker.admit(timestamp);
+            self.leader_state(*group).expect("this node leads all partitions").read_tracker.admit(timestamp);
         }
-        self.gather_proposal(primary, entry, changes, Responder::One(reply));
+        self.enqueue_proposal(primary, entry, changes, Responder::One(reply));
         self.propose_for(primary);
     }
 
     /// A majority has acknowledged the heartbeat round of a reader's admission.
     pub(super) fn on_confirmed(&mut self, group: GroupId, term: Term, timestamp: Timestamp) {
-        if let Some(led) = self.led(group).filter(|led| led.term == term) {
-            led.read_tracker.on_confirmed(timestamp);
+        if let Some(leader_state) = self.leader_state(group).filter(|leader_state| leader_state.term == term) {
+            leader_state.read_tracker.on_confirmed(timestamp);
         }
     }
 
-    pub(super) fn led(&mut self, group: GroupId) -> Option<&mut Led> {
-        self.groups.get_mut(&group)?.led.as_mut()
+    pub(super) fn leader_state(&mut self, group: GroupId) -> Option<&mut LeaderState> {
+        self.groups.get_mut(&group)?.leader_state.as_mut()
     }
 
     /// Schedules the read tracker's `Advance` for the log, although there is no write.
-    fn propose_nothing(&mut self, group: GroupId) {
-        self.proposals.gathered.entry(group).or_default();
+    fn propose_advance(&mut self, group: GroupId) {
+        self.proposals.batches.entry(group).or_default();
     }
 
     /// Retries each refused `Advance` that readers wait for.
     pub(super) fn retry_read_trackers(&mut self, groups: &[GroupId]) {
-        let is_stuck = |led: &Led| led.read_tracker.before_write().is_some() && !led.waiting.is_empty();
+        let is_stuck = |leader_state: &LeaderState| leader_state.read_tracker.before_write().is_some() && !leader_state.waiting.is_empty();
         for &group in groups {
-            if self.led(group).is_some_and(|led| is_stuck(led)) {
-                self.propose_nothing(group);
+            if self.leader_state(group).is_some_and(|leader_state| is_stuck(leader_state)) {
+                self.propose_advance(group);
             }
         }
     }

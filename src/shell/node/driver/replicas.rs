@@ -1,5 +1,4 @@
-//! Which replicas live on this node: they begin when the map says so, and end when their group has let go
-//! of them.
+//! Creates replicas when the map assigns them to this node, and removes them once their group has dropped them.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use crate::{
 };
 
 impl<V: Send + 'static> Driver<V> {
-    /// The meta group's state changed: adopt its routes, and begin and end the replicas that it says.
+    /// Adopts a new meta state: updates the routes, and creates and removes replicas to match the map.
     pub(super) fn adopt_meta(&mut self, meta: &Arc<MetaState>) {
         let before = std::mem::replace(&mut self.meta, Arc::clone(meta));
         self.moves.follow(meta);
@@ -35,12 +34,12 @@ impl<V: Send + 'static> Driver<V> {
         self.find_leaders();
     }
 
-    /// The replica that the map has on this node.
+    /// The replica that the map places on this node.
     pub(super) fn wanted(&self, group: GroupId) -> Option<ReplicaId> {
         self.meta.map.group(group)?.living_at(self.shared.peer)
     }
 
-    /// Begins the replicas that the map has on this node, as far as they do not run.
+    /// Starts the replicas that the map places on this node, unless they are running.
     pub(super) fn begin_replicas(&mut self) {
         let (meta, own) = (Arc::clone(&self.meta), self.shared.peer);
         if meta.role_of(own).is_some() {
@@ -50,17 +49,17 @@ impl<V: Send + 'static> Driver<V> {
         watcher::set(self.replicas.node());
     }
 
-    /// The same from another node's word, because this one's replica of the meta group was damaged. Its own map may have been lost
-    /// with that: a replica that is news to it may have voted here before, and must not begin again as if it had promised nothing.
-    pub(super) fn adopt_told_meta(&mut self, meta: &Arc<MetaState>) {
-        let is_news = |(group, id): &(GroupId, ReplicaId)| {
+    /// Adopts a meta state from another node, because the local meta replica was damaged. The local map may be lost too, so a replica that
+    /// looks new may have voted here before, and must not restart empty.
+    pub(super) fn adopt_remote_meta(&mut self, meta: &Arc<MetaState>) {
+        let is_new = |(group, id): &(GroupId, ReplicaId)| {
             *group != GroupId::META && self.groups.get(group).is_none_or(|state| state.id != *id)
         };
-        self.forgotten = meta.map.living_at(self.shared.peer).filter(is_news).insert_all();
+        self.forgotten = meta.map.living_at(self.shared.peer).filter(is_new).insert_all();
         self.adopt_meta(meta);
     }
 
-    /// A group may have followed a new leader before this node heard where that one lives.
+    /// Updates the leader hints: a group may have followed a new leader before this node learnt which peer hosts it.
     fn find_leaders(&mut self) {
         let unknown = |(group, state): (&GroupId, &GroupState)| {
             let report = self.replicas.node().replica(*group)?.role();
@@ -71,7 +70,8 @@ impl<V: Send + 'static> Driver<V> {
         found.into_iter().for_each(|(group, report)| self.on_role(group, report));
     }
 
-    /// A new replica knows nothing, its own members included, and is sent everything. Only the founders of a database know more.
+    /// A new replica starts empty, even without a configuration, and gets everything from its leader. Only a database's founders have an
+    /// initial state.
     fn begin_replica(&mut self, group: GroupId, id: ReplicaId) {
         if self.groups.contains_key(&group)
             || self.replicas.is_removing(group)
@@ -122,7 +122,7 @@ impl<V: Send + 'static> Driver<V> {
         self.shared.changes.send_modify(|changes| *changes += 1);
     }
 
-    /// Nothing is left of an ended replica: another one may begin.
+    /// A removed replica is fully deleted, so its successor may start.
     pub(super) fn on_forgotten(&mut self, group: GroupId) {
         self.replicas.deleted(group);
         if self.wanted(group).is_some() {
@@ -131,7 +131,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 }
 
-/// On which peers a group's replicas live, those it is about to let go of included.
+/// The peers that host a group's replicas, including those being removed.
 pub(crate) fn routes_of(meta: &MetaState, group: GroupId) -> Routes {
     let places = meta.map.group(group).into_iter().flat_map(|group| group.places());
     places.map(|place| (place.replica, place.peer)).collect()

@@ -1,4 +1,4 @@
-//! Requests on their way into the core: proposals gathered per group, reads, frames of peers.
+//! Feeds requests to the core: proposals, batched per group, reads, and peers' frames.
 
 use std::{collections::BTreeMap, ops::Bound};
 
@@ -24,12 +24,12 @@ use tokio::{sync::oneshot, time::Instant};
 use super::{Driver, groups::GroupState};
 use crate::handle::{ReadUntil, RequestError, Responder, status::GroupFault};
 
-/// Proposals between a client and the log.
+/// Proposals that are not in the log yet.
 #[derive(Debug, Default)]
 pub(super) struct Proposals {
-    /// Of this turn, per group, or held back until the leader may write.
-    pub(super) gathered: BTreeMap<GroupId, Gathered>,
-    /// Handed to the core, which says within the step where they stand.
+    /// This turn's batch for each group, and those held back until the leader may write.
+    pub(super) batches: BTreeMap<GroupId, ProposalBatch>,
+    /// The batch being handed to the core, which reports its indexes within the same step.
     proposed: Option<Proposed>,
 }
 
@@ -41,18 +41,18 @@ struct Proposed {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Gathered {
+pub(super) struct ProposalBatch {
     entries: Vec<Bytes>,
     responders: Vec<Responder>,
     bytes: u64,
     changes: WriteScope,
 }
 
-impl Gathered {
+impl ProposalBatch {
     /// A batch up to this size carries its `Advance` as a prefix, for which its first entry is copied.
     const PREFIXED_BYTES_MAX: u64 = 64 << 10;
 
-    /// Makes the first entry raise the clock. Returns false if that takes an entry of its own.
+    /// Makes the first entry raise the clock. Returns false if that needs a separate entry.
     fn advance_first(&mut self, to: Timestamp) -> bool {
         let Some(first) = self.entries.first_mut().filter(|_| self.bytes <= Self::PREFIXED_BYTES_MAX) else {
             return false;
@@ -69,15 +69,15 @@ impl Gathered {
 pub(super) struct PendingRead {
     group: GroupId,
     until: ReadUntil,
-    asked: Instant,
+    requested_at: Instant,
     /// The timestamp of a reader that this node admits as the leader of this term.
     admits: Option<(Term, Timestamp)>,
     reply: oneshot::Sender<Result<Index, RequestError>>,
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// Puts a proposal beside the others of its group in this turn.
-    pub(super) fn gather_proposal(
+    /// Adds a proposal to its group's batch for this turn.
+    pub(super) fn enqueue_proposal(
         &mut self,
         group: GroupId,
         entry: Bytes,
@@ -101,32 +101,32 @@ impl<V: Send + 'static> Driver<V> {
             return responder.answer(Err(busy));
         }
         let bytes = entry.len() as u64;
-        let full = self.proposals.gathered.get(&group).is_some_and(|gathered| {
-            gathered.bytes + bytes > APPEND_BYTES_MAX || gathered.entries.len() as u64 >= APPEND_ENTRIES_MAX
+        let full = self.proposals.batches.get(&group).is_some_and(|batch| {
+            batch.bytes + bytes > APPEND_BYTES_MAX || batch.entries.len() as u64 >= APPEND_ENTRIES_MAX
         });
         if full {
             self.propose_for(group);
-            if self.proposals.gathered.contains_key(&group) {
+            if self.proposals.batches.contains_key(&group) {
                 let busy = RequestError::Refused(Refusal::Busy(BusyReason::UncommittedBytes));
                 return responder.answer(Err(busy));
             }
         }
-        let gathered = self.proposals.gathered.entry(group).or_default();
-        let is_alike = gathered.entries.is_empty() || gathered.changes == changes;
-        gathered.changes = if is_alike { changes } else { WriteScope::All };
-        gathered.entries.push(entry);
-        gathered.responders.push(responder);
-        gathered.bytes += bytes;
+        let batch = self.proposals.batches.entry(group).or_default();
+        let is_alike = batch.entries.is_empty() || batch.changes == changes;
+        batch.changes = if is_alike { changes } else { WriteScope::All };
+        batch.entries.push(entry);
+        batch.responders.push(responder);
+        batch.bytes += bytes;
     }
 
-    /// Hands all gathered proposals to the core, one batch a group.
-    pub(super) fn propose_gathered(&mut self) {
-        let mut next = self.proposals.gathered.first_key_value().map(|(&group, _)| group);
+    /// Hands all batches to the core, one per group.
+    pub(super) fn propose_batches(&mut self) {
+        let mut next = self.proposals.batches.first_key_value().map(|(&group, _)| group);
         while let Some(group) = next {
             self.propose_for(group);
             // A leader that may not write yet keeps its proposals.
             let behind = (Bound::Excluded(group), Bound::Unbounded);
-            next = self.proposals.gathered.range(behind).next().map(|(&group, _)| group);
+            next = self.proposals.batches.range(behind).next().map(|(&group, _)| group);
         }
     }
 
@@ -134,17 +134,17 @@ impl<V: Send + 'static> Driver<V> {
         let is_blocked = |driver: &Self| {
             driver.read_tracker(group).is_some_and(|read_tracker| !read_tracker.takes_writes())
         };
-        if is_blocked(self) && self.proposals.gathered.contains_key(&group) {
+        if is_blocked(self) && self.proposals.batches.contains_key(&group) {
             self.lift_fence(group);
         }
         if is_blocked(self) {
             return;
         }
-        let Some(mut gathered) = self.proposals.gathered.remove(&group) else { return };
+        let Some(mut batch) = self.proposals.batches.remove(&group) else { return };
         let has_prefix =
             self.groups.get(&group).is_some_and(|state| state.level >= FeatureLevel::CHANGE_ROWS);
         let advance = self.read_tracker(group).and_then(ReadTracker::before_write);
-        let prefixed = advance.filter(|timestamp| has_prefix && gathered.advance_first(*timestamp));
+        let prefixed = advance.filter(|timestamp| has_prefix && batch.advance_first(*timestamp));
         if let Some(timestamp) = advance.filter(|_| prefixed.is_none()) {
             assert!(
                 self.groups.get(&group).is_some_and(GroupState::has_clock),
@@ -154,35 +154,35 @@ impl<V: Send + 'static> Driver<V> {
             let bytes = entries[0].len() as u64;
             self.propose(
                 group,
-                Gathered { entries, responders, bytes, changes: WriteScope::All },
+                ProposalBatch { entries, responders, bytes, changes: WriteScope::All },
                 Some(timestamp),
             );
             if self.read_tracker(group).is_some_and(|read_tracker| read_tracker.before_write().is_some()) {
-                for responder in gathered.responders {
+                for responder in batch.responders {
                     let busy = Refusal::Busy(BusyReason::UncommittedBytes);
                     responder.answer(Err(RequestError::Refused(busy)));
                 }
                 return;
             }
         }
-        if !gathered.entries.is_empty() {
+        if !batch.entries.is_empty() {
             if let Some(state) = self.groups.get(&group).filter(|_| !group.is_control()) {
-                state.layout.database.append_counts().on_appended(gathered.changes);
+                state.layout.database.append_counts().on_appended(batch.changes);
             }
-            self.propose(group, gathered, prefixed);
+            self.propose(group, batch, prefixed);
         }
     }
 
     pub(super) fn read_tracker(&self, group: GroupId) -> Option<&ReadTracker> {
-        Some(&self.groups.get(&group)?.led.as_ref()?.read_tracker)
+        Some(&self.groups.get(&group)?.leader_state.as_ref()?.read_tracker)
     }
 
     /// `timestamp` is what the first entry raises the clock to.
-    fn propose(&mut self, group: GroupId, gathered: Gathered, timestamp: Option<Timestamp>) {
-        let input = self.replicas.propose(gathered.entries);
-        self.proposals.proposed = Some(Proposed { responders: gathered.responders, timestamp });
+    fn propose(&mut self, group: GroupId, batch: ProposalBatch, timestamp: Option<Timestamp>) {
+        let input = self.replicas.propose(batch.entries);
+        self.proposals.proposed = Some(Proposed { responders: batch.responders, timestamp });
         self.step_group(group, input);
-        // A group that was quarantined by this very step answers nobody.
+        // The core reports no result if this step has quarantined the group.
         let left = self.proposals.proposed.take();
         for responder in left.into_iter().flat_map(|proposed| proposed.responders) {
             responder.answer(Err(RequestError::OutcomeUnknown));
@@ -194,8 +194,8 @@ impl<V: Send + 'static> Driver<V> {
         let Some(Proposed { responders, timestamp }) = self.proposals.proposed.take() else { return };
         self.shared.metrics.proposals.inc_by(responders.len() as u64);
         if let Some(state) = self.groups.get_mut(&group) {
-            if let (Some(timestamp), Some(led)) = (timestamp, &mut state.led) {
-                led.read_tracker.on_logged(timestamp, first);
+            if let (Some(timestamp), Some(leader_state)) = (timestamp, &mut state.leader_state) {
+                leader_state.read_tracker.on_logged(timestamp, first);
             }
             state.await_commit(first, last.term, responders);
         }
@@ -231,18 +231,18 @@ impl<V: Send + 'static> Driver<V> {
         }
         self.next_read += 1;
         let read = ReadId(self.next_read);
-        // No later than a lease is checked: the process may have stood still since.
-        let asked = self.clock.shown_at(self.now.monotonic);
-        self.reads.insert(read, PendingRead { group, until, asked, admits, reply });
+        // Use the time at which the lease is checked: the process may have been paused since.
+        let requested_at = self.clock.shown_at(self.now.monotonic);
+        self.reads.insert(read, PendingRead { group, until, requested_at, admits, reply });
         self.step_group(group, Input::Read { read, mode });
     }
 
     pub(super) fn on_read_ready(&mut self, read: ReadId, index: Index) {
-        let Some(PendingRead { group, until, asked, admits, reply }) = self.reads.remove(&read) else {
+        let Some(PendingRead { group, until, requested_at, admits, reply }) = self.reads.remove(&read) else {
             return;
         };
         if let Some(state) = self.groups.get(&group) {
-            state.hint.confirmed(asked, index);
+            state.hint.confirmed(requested_at, index);
         }
         if let Some((term, timestamp)) = admits {
             self.on_confirmed(group, term, timestamp);
@@ -250,7 +250,7 @@ impl<V: Send + 'static> Driver<V> {
         match until {
             ReadUntil::Applied => self.await_applied(group, index, reply),
             ReadUntil::Includes(entry) => self.await_applied(group, index.max(entry), reply),
-            // Who no longer waits does not want it.
+            // The caller may have stopped waiting.
             ReadUntil::Confirmed => drop(reply.send(Ok(index))),
         }
     }
@@ -260,15 +260,14 @@ impl<V: Send + 'static> Driver<V> {
         let _ = reply.send(Err(RequestError::Refused(reason)));
     }
 
-    /// A group is out of service: its reads get no answer from the core any more.
+    /// Fails the pending reads of a group that is out of service.
     pub(super) fn refuse_reads(&mut self, group: GroupId, fault: &GroupFault) {
         for (_, read) in self.reads.extract_if(.., |_, read| read.group == group) {
-            // One who no longer waits does not want the answer.
+            // The caller may have stopped waiting.
             let _ = read.reply.send(Err(RequestError::Faulted(fault.clone())));
         }
     }
 
-    /// Messages from a peer.
     pub(super) fn on_frame(&mut self, peer: PeerId, frame: InboundFrame) {
         for inbound in frame.messages {
             let payload = match inbound.payload {

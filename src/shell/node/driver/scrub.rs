@@ -12,7 +12,7 @@ use crate::state::{applier::Job, snapshots::BuildJob};
 const PURGING: Duration = Duration::from_secs(2);
 
 impl<V: Send + 'static> Driver<V> {
-    /// Goes on removing from the log what was applied at the first call with a `request`. Returns whether that is done.
+    /// Continues removing from the log what was applied at the first call with this `request`. Returns whether that is done.
     pub(super) fn scrub_log(&mut self, request: u64) -> bool {
         if self.wal.scrub(request, || self.applied_indexes()) {
             return true;
@@ -23,7 +23,7 @@ impl<V: Send + 'static> Driver<V> {
         false
     }
 
-    /// The answer is whether all files of earlier states are gone.
+    /// Replies whether all files of earlier states are gone.
     pub(super) fn scrub_snapshots(&mut self, reply: oneshot::Sender<bool>) {
         self.builder.send(BuildJob::Scrub { applied: self.applied_indexes(), reply });
     }

@@ -1,4 +1,4 @@
-//! What the driver tells every replica.
+//! Raft settings for the node's replicas.
 
 use std::time::Duration;
 
@@ -13,7 +13,6 @@ use kotoba_rpc::{
 };
 use kotoba_runtime::random;
 
-/// What every replica of a node is told.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaSettings {
     peer: PeerId,
@@ -37,7 +36,7 @@ impl ReplicaSettings {
         Ok(Self { peer, boot, seed: u64::from_le_bytes(seed), timing })
     }
 
-    /// A follower waits so long for its leader.
+    /// The election timeout.
     pub(crate) fn election(&self) -> Duration {
         self.timing.election
     }
@@ -47,12 +46,12 @@ impl ReplicaSettings {
         self.timing.election_delay
     }
 
-    /// Whether it leads only where nobody else can.
+    /// Whether this node leads only if no other node can.
     pub(crate) fn has_election_delay(&self) -> bool {
         !self.timing.election_delay.is_zero()
     }
 
-    /// The settings of one replica. Each group draws its own random numbers.
+    /// The settings of one replica. Each group has its own random seed.
     pub(crate) fn settings(&self, group: GroupId, id: ReplicaId) -> Settings {
         Settings {
             id,
@@ -65,7 +64,7 @@ impl ReplicaSettings {
     }
 }
 
-/// What reads by lease rest on; none where nobody shall read so.
+/// The parameters of lease reads, or `None` if they are disabled.
 fn lease_terms(tuning: &RaftTuning) -> Option<LeaseTerms> {
     let millis = u32::try_from(tuning.lease_promise.as_millis()).ok()?;
     let promise = Promise::from_millis(millis)?;

@@ -1,7 +1,7 @@
 //! Replicas that have lost their state and still have their log, from feature level 10.
 //!
-//! Such a replica has broken no promise, so it keeps voting: a group survives damaged tables on all nodes but one. It serves no request,
-//! and hands leadership on, until its node has fetched the state of another replica.
+//! Such a replica still has its votes and entries, so it keeps voting: a group survives damaged tables on all nodes but one. It serves no
+//! request, and transfers leadership away, until its node has fetched the state of another replica.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -16,7 +16,7 @@ use crate::{
     state::applier::{Job, Reached},
 };
 
-/// Whether another node can have a group's state, and send it.
+/// Whether another node can hold a group's state and send it.
 pub(super) fn can_refetch(meta: &MetaState, level: FeatureLevel, group: GroupId) -> bool {
     !mutant!(LostStateNotRefetched)
         && level >= FeatureLevel::COMMIT_IDS
@@ -41,7 +41,7 @@ impl<V: Send + 'static> Driver<V> {
         is_suspended
     }
 
-    /// Each round tries another successor, because that may have no state either.
+    /// Each round tries another successor, because a successor may have lost its state too.
     pub(super) fn hand_over_suspended(&mut self, round: usize) {
         for group in Vec::from_iter(self.suspended.keys().copied()) {
             let leads = self

@@ -1,4 +1,4 @@
-//! What the node's threads report to the driver loop.
+//! Starts the node's worker threads, and routes their reports to the driver loop.
 
 use std::sync::Arc;
 
@@ -21,39 +21,38 @@ use crate::{
     },
 };
 
-/// Reports what becomes of snapshots.
 pub(crate) fn snapshot_report(
     events: &mpsc::UnboundedSender<Event>,
 ) -> impl Fn(SnapshotEvent) + Send + 'static {
     let events = events.clone();
     move |event| {
-        // A driver that is gone needs no reports.
+        // The driver may have stopped.
         let _ = events.send(Event::Snapshot(event));
     }
 }
 
-/// Starts the thread that applies what is committed.
+/// Starts the applier thread.
 ///
 /// # Errors
-/// Where the system gives no thread.
+/// If the thread cannot be spawned.
 pub(crate) fn start_applier<S: GraphStore>(
     store: &S,
     living: SharedLiveNodes,
     map_file: MapFile,
     views: &Arc<KeptViews<S::View>>,
     shared: &Arc<Shared>,
-    room: &Arc<DiskSpaceMonitor>,
+    disk_space: &Arc<DiskSpaceMonitor>,
     events: &mpsc::UnboundedSender<Event>,
 ) -> Result<Worker<Job<S::View>>, ClusterError> {
-    let died = events;
+    let panic_events = events;
     let (full_events, filling) = (events.clone(), store.clone());
-    let told = move |full| {
+    let on_full = move |full| {
         let _ = full_events.send(Event::Apply(ApplyEvent::Full(full)));
     };
-    let guard = DiskSpaceGuard::new(Arc::clone(room), move || filling.is_full(), told);
+    let guard = DiskSpaceGuard::new(Arc::clone(disk_space), move || filling.is_full(), on_full);
     let events = events.clone();
     let report = move |event: ApplyEvent| {
-        // A driver that is gone needs no reports.
+        // The driver may have stopped.
         let _ = events.send(Event::Apply(event));
     };
     let applier = Applier::new(
@@ -65,14 +64,14 @@ pub(crate) fn start_applier<S: GraphStore>(
         guard,
         Box::new(report),
     );
-    Worker::start_loop("applier", |jobs| applier.serve(jobs), obituary(died)).map_err(no_thread)
+    Worker::start_loop("applier", |jobs| applier.serve(jobs), panic_reporter(panic_events)).map_err(no_thread)
 }
 
 /// Tells the driver that a thread panicked.
-pub(crate) fn obituary(events: &mpsc::UnboundedSender<Event>) -> impl FnOnce(&'static str) + Send + 'static {
+pub(crate) fn panic_reporter(events: &mpsc::UnboundedSender<Event>) -> impl FnOnce(&'static str) + Send + 'static {
     let events = events.clone();
     move |thread| {
-        // A driver that is gone needs no reports.
+        // The driver may have stopped.
         let _ = events.send(Event::ThreadDied(thread));
     }
 }
@@ -84,7 +83,7 @@ pub(crate) fn wal_hooks(
 ) -> WalHooks<u64> {
     let (events, syncs) = (events.clone(), metrics.syncs.clone());
     let hooks = WalHooks::new(move |event| {
-        // A driver that is gone needs no reports.
+        // The driver may have stopped.
         let _ = events.send(Event::Wal(event));
     });
     WalHooks {

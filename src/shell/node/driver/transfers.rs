@@ -1,4 +1,4 @@
-//! Who waits for leadership to be handed over.
+//! Tracks leadership transfer requests until they end.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,12 @@ use tokio::sync::oneshot;
 use super::Driver;
 use crate::handle::{RequestError, TransferResult, status::GroupFault};
 
-/// Requests to hand leadership over.
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
-    /// The one the core is being given, until it has said whether it begins.
-    asking: Option<oneshot::Sender<TransferResult>>,
-    /// At most one a group is under way.
-    under_way: BTreeMap<GroupId, oneshot::Sender<TransferResult>>,
+    /// The request being handed to the core, until that accepts or refuses it.
+    pending: Option<oneshot::Sender<TransferResult>>,
+    /// At most one transfer per group is in progress.
+    in_progress: BTreeMap<GroupId, oneshot::Sender<TransferResult>>,
 }
 
 impl<V: Send + 'static> Driver<V> {
@@ -29,30 +28,30 @@ impl<V: Send + 'static> Driver<V> {
             Some(state) => state.fault().cloned().map(RequestError::Faulted),
         };
         if let Some(error) = error {
-            // One who no longer waits does not want the answer; so it is below.
+            // Here and below, the caller may have stopped waiting.
             let _ = reply.send(Err(error));
             return;
         }
         let has_begun =
             self.replicas.node().replica(group).is_some_and(|replica| replica.handing_over_to().is_some());
-        if to.is_none() && has_begun && !self.transfers.under_way.contains_key(&group) {
-            self.transfers.under_way.insert(group, reply);
+        if to.is_none() && has_begun && !self.transfers.in_progress.contains_key(&group) {
+            self.transfers.in_progress.insert(group, reply);
             return;
         }
         let to = to.or_else(|| self.fit_successor(group, 0));
-        self.transfers.asking = Some(reply);
+        self.transfers.pending = Some(reply);
         self.step_group(group, Input::TransferLeadership(to));
-        let Some(reply) = self.transfers.asking.take() else { return };
+        let Some(reply) = self.transfers.pending.take() else { return };
         if self.replicas.node().replica(group).is_some_and(|replica| replica.handing_over_to().is_some()) {
-            self.transfers.under_way.insert(group, reply);
+            self.transfers.in_progress.insert(group, reply);
         } else {
-            // A group that was quarantined by this very step answers nobody.
+            // The core reports no result if this step has quarantined the group.
             let _ = reply.send(Err(RequestError::OutcomeUnknown));
         }
     }
 
     pub(super) fn on_transfer_refused(&mut self, reason: Refusal) {
-        if let Some(reply) = self.transfers.asking.take() {
+        if let Some(reply) = self.transfers.pending.take() {
             let _ = reply.send(Err(RequestError::Refused(reason)));
         }
     }
@@ -60,14 +59,14 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn on_transfer_ended(&mut self, group: GroupId, outcome: TransferOutcome) {
         tracing::info!(%group, ?outcome, "leadership was to be handed over");
         self.note_transfer(outcome);
-        if let Some(reply) = self.transfers.under_way.remove(&group) {
+        if let Some(reply) = self.transfers.in_progress.remove(&group) {
             let _ = reply.send(Ok(outcome));
         }
     }
 
-    /// A group is out of service: what becomes of its leadership is decided elsewhere.
+    /// Fails the pending transfer of a group that is out of service.
     pub(super) fn refuse_transfer(&mut self, group: GroupId, fault: &GroupFault) {
-        if let Some(reply) = self.transfers.under_way.remove(&group) {
+        if let Some(reply) = self.transfers.in_progress.remove(&group) {
             let _ = reply.send(Err(RequestError::Faulted(fault.clone())));
         }
     }

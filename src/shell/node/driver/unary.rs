@@ -1,7 +1,7 @@
-//! Unary consensus RPCs: one message in, the core's own answer out.
+//! Unary consensus RPCs: one message in, the core's response out.
 //!
-//! The core answers by sending a message to the asker's replica; while a call waits, the next such
-//! message is the call's answer and does not go to the peer stream.
+//! The core responds by sending a message to the caller's replica. While a call waits, the next such message is intercepted as its
+//! response, and does not go to the peer stream.
 
 use bytes::Bytes;
 use kotoba_base::limits::CONSENSUS_CALLS_MAX;
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 
-/// Calls that wait for the core's answer.
+/// Calls that wait for the core's response.
 #[derive(Debug, Default)]
 pub(super) struct Unary {
     waiting: Vec<Call>,
@@ -20,25 +20,25 @@ pub(super) struct Unary {
 #[derive(Debug)]
 struct Call {
     group: GroupId,
-    asker: ReplicaId,
-    kind: AnswerKind,
-    /// The last entry of an append: its answer tells that this one is stored.
+    caller: ReplicaId,
+    kind: ResponseKind,
+    /// The last entry of an append, which the response must acknowledge.
     last: Index,
     reply: oneshot::Sender<Message>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AnswerKind {
+enum ResponseKind {
     Vote,
     Append,
 }
 
-fn answer_kind(body: &Body) -> Option<AnswerKind> {
+fn response_kind(body: &Body) -> Option<ResponseKind> {
     match body {
-        Body::RequestVote(_) | Body::RequestVoteReply(_) => Some(AnswerKind::Vote),
-        // A stale leader is answered like a heartbeat.
+        Body::RequestVote(_) | Body::RequestVoteReply(_) => Some(ResponseKind::Vote),
+        // A stale leader's append gets a heartbeat reply.
         Body::Append(_) | Body::AppendReply(_) | Body::Heartbeat(_) | Body::HeartbeatReply(_) => {
-            Some(AnswerKind::Append)
+            Some(ResponseKind::Append)
         }
         Body::SnapshotChunk(_)
         | Body::LogStart(_)
@@ -51,21 +51,21 @@ fn answer_kind(body: &Body) -> Option<AnswerKind> {
 }
 
 impl Unary {
-    /// Gives an outgoing message to a call that waits for it. Returns it where none does.
+    /// Gives an outgoing message to the call that waits for it, or returns it if there is none.
     pub(super) fn intercept(&mut self, group: GroupId, message: Message) -> Option<Message> {
-        if self.waiting.is_empty() || !crate::handle::answers(&message.body) {
+        if self.waiting.is_empty() || !crate::handle::is_unary_response(&message.body) {
             return Some(message);
         }
-        let kind = answer_kind(&message.body);
-        let wanted = |call: &Call| call.group == group && call.asker == message.to && Some(call.kind) == kind;
+        let kind = response_kind(&message.body);
+        let wanted = |call: &Call| call.group == group && call.caller == message.to && Some(call.kind) == kind;
         let Some(at) = self.waiting.iter().position(wanted) else { return Some(message) };
         if let Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(index), .. }) = &message.body
             && *index < self.waiting[at].last
         {
-            // An acknowledgement of what came before: the rest is being stored.
+            // This acknowledges earlier entries. The rest are still being stored.
             return None;
         }
-        // A caller that is gone needs no answer.
+        // The caller may have stopped waiting.
         let _ = self.waiting.swap_remove(at).reply.send(message);
         None
     }
@@ -80,7 +80,7 @@ impl<V: Send + 'static> Driver<V> {
         reply: oneshot::Sender<Message>,
     ) {
         self.unary.waiting.retain(|call| !call.reply.is_closed());
-        let Some(kind) = answer_kind(&message.body) else { return };
+        let Some(kind) = response_kind(&message.body) else { return };
         if self.unary.waiting.len() >= CONSENSUS_CALLS_MAX {
             return;
         }
@@ -99,7 +99,7 @@ impl<V: Send + 'static> Driver<V> {
             | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => Index::ZERO,
         };
-        self.unary.waiting.push(Call { group, asker: message.from, kind, last, reply });
+        self.unary.waiting.push(Call { group, caller: message.from, kind, last, reply });
         let payload = match &message.body {
             Body::Append(append) if !append.entries.is_empty() => {
                 let entry = |(index, payload)| {

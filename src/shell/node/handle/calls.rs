@@ -1,6 +1,6 @@
-//! Clients' requests by call: how many, how long they took, how many failed.
+//! Request metrics by call type: count, latency and failures.
 //!
-//! Every request passes here, so it counts in atomics: the library's histogram takes a lock, and its families another.
+//! Every request passes here, so the counters are atomics: the library's histogram takes a lock, and its families another.
 
 use std::{
     fmt,
@@ -17,11 +17,11 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter},
 };
 
-/// The bound of the first bucket. Each next one is twice as far, up to 26 s, and the last one has none.
+/// The upper bound of the first bucket. Bounds double up to 26 s, and the last bucket is unbounded.
 const FIRST_BOUND_MICROS: u64 = 100;
 const BUCKETS: usize = 20;
 
-/// What a client asks for. In a stream each message counts. The names are the values of the label `call`.
+/// The type of a client request. Each message of a stream counts. The names are the values of the label `call`.
 #[derive(Clone, Copy, Debug)]
 pub enum Call {
     ExecuteOperation,
@@ -61,11 +61,10 @@ impl Call {
     ];
 }
 
-/// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     Done,
-    /// With an error, or given up by its client.
+    /// With an error, or cancelled by the client.
     Failed,
 }
 
@@ -75,12 +74,12 @@ impl Ending {
     }
 }
 
-/// The figures of all calls. Clones are the same figures.
+/// The metrics of all call types. Clones share the counters.
 #[derive(Clone, Debug, Default)]
-pub struct Calls(Arc<[Tally; Call::ALL.len()]>);
+pub struct Calls(Arc<[CallStats; Call::ALL.len()]>);
 
 #[derive(Debug, Default)]
-struct Tally {
+struct CallStats {
     buckets: [AtomicU64; BUCKETS],
     micros: AtomicU64,
     failures: AtomicU64,
@@ -88,16 +87,16 @@ struct Tally {
 
 impl Calls {
     pub fn count(&self, call: Call, took: Duration, ending: Ending) {
-        let (tally, micros) = (&self.0[call as usize], u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
+        let (stats, micros) = (&self.0[call as usize], u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         let bucket = micros.div_ceil(FIRST_BOUND_MICROS).next_power_of_two().ilog2() as usize;
-        tally.buckets[bucket.min(BUCKETS - 1)].fetch_add(1, Relaxed);
-        tally.micros.fetch_add(micros, Relaxed);
+        stats.buckets[bucket.min(BUCKETS - 1)].fetch_add(1, Relaxed);
+        stats.micros.fetch_add(micros, Relaxed);
         if ending == Ending::Failed {
-            tally.failures.fetch_add(1, Relaxed);
+            stats.failures.fetch_add(1, Relaxed);
         }
     }
 
-    fn rows(&self) -> impl Iterator<Item = ([(&'static str, String); 1], &Tally)> {
+    fn rows(&self) -> impl Iterator<Item = ([(&'static str, String); 1], &CallStats)> {
         Call::ALL.iter().map(|call| ([("call", format!("{call:?}"))], &self.0[*call as usize]))
     }
 }
@@ -108,18 +107,18 @@ impl Collector for Calls {
         let help = "Time that the node took for a client's request.";
         let mut family =
             encoder.encode_descriptor("request_duration_seconds", help, None, MetricType::Histogram)?;
-        for (label, tally) in self.rows() {
+        for (label, stats) in self.rows() {
             let bounds =
                 (0..BUCKETS - 1).map(|bucket| seconds(FIRST_BOUND_MICROS << bucket)).chain([f64::INFINITY]);
-            let buckets: Vec<_> = bounds.zip(tally.buckets.iter().map(|count| count.load(Relaxed))).collect();
+            let buckets: Vec<_> = bounds.zip(stats.buckets.iter().map(|count| count.load(Relaxed))).collect();
             let (sum, count) =
-                (seconds(tally.micros.load(Relaxed)), buckets.iter().map(|(_, count)| count).sum());
+                (seconds(stats.micros.load(Relaxed)), buckets.iter().map(|(_, count)| count).sum());
             family.encode_family(&label)?.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)?;
         }
         let help = "Requests that ended with an error, or that their client gave up.";
         let mut family = encoder.encode_descriptor("request_failures", help, None, MetricType::Counter)?;
-        for (label, tally) in self.rows() {
-            ConstCounter::new(tally.failures.load(Relaxed)).encode(family.encode_family(&label)?)?;
+        for (label, stats) in self.rows() {
+            ConstCounter::new(stats.failures.load(Relaxed)).encode(family.encode_family(&label)?)?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What a node knows of one database: its timestamps, registers and fences, and whether it is in use.
+//! A node's view of one database: its timestamps, registers and fences, and whether it is in use.
 
 use std::sync::{
     Arc, Mutex, MutexGuard, RwLock,
@@ -22,7 +22,7 @@ pub enum Phase {
     Active,
     /// Its periodic tasks wait without a timer.
     Idle,
-    /// The same, and clients are refused: it is dropped, or an incomplete copy.
+    /// Idle, and clients are refused: the database is dropped, or an incomplete copy.
     Closed,
     Purged,
 }
@@ -38,18 +38,18 @@ pub struct DatabaseState {
     anchors: RwLock<Arc<TimeAnchors>>,
     /// The timestamp of the last erasure that this node has removed from its files.
     pub scrubbed: AtomicU64,
-    /// The control group's registers, as far as they are known here. Their version only rises.
+    /// The latest known registers of the control group. Their version only rises.
     pub registers: watch::Sender<Arc<Registers>>,
-    /// The highest fence that has held back a write here.
+    /// The highest fence that has blocked a write on this node.
     pub blocking_fence: watch::Sender<Index>,
-    /// A committed index of the control group, which a replica here may not know of yet.
+    /// A committed index of the control group, which the local replica may not know yet.
     pub(crate) barrier: AtomicU64,
     /// Rises before one of its logs on this node grows, and when a replica fails.
     pub append_epoch: AtomicU64,
     append_counts: Mutex<AppendCounts>,
     pub(super) is_over_quota: AtomicBool,
     phase: watch::Sender<Phase>,
-    /// Follows `phase`, and is cheaper to read.
+    /// Mirrors `phase`, and is cheaper to read.
     is_active: AtomicBool,
     /// Since the last [`Self::hibernate_if_unused`].
     was_used: AtomicBool,
@@ -106,7 +106,7 @@ impl DatabaseState {
         Arc::clone(&self.anchors.read().expect("no holder of this lock panics"))
     }
 
-    /// Remembers registers that are committed, unless later ones are known.
+    /// Caches committed registers, unless newer ones are known.
     pub fn learn_registers(&self, registers: &Registers) {
         self.registers.send_if_modified(|known| {
             let is_later = registers.version() > known.version();
@@ -121,7 +121,7 @@ impl DatabaseState {
         });
     }
 
-    /// Remembers a committed state of the control group, unless a later one is known.
+    /// Caches a committed state of the control group, unless a newer one is known.
     pub fn learn_control(&self, control: &ControlState) {
         self.reserved.fetch_max(control.reserved, Ordering::AcqRel);
         self.learn_registers(&control.registers);
@@ -132,7 +132,7 @@ impl DatabaseState {
         }
     }
 
-    /// The control group's state as far as it is known here.
+    /// The latest known state of the control group.
     pub fn control(&self) -> ControlState {
         let (registers, anchors) =
             (Arc::unwrap_or_clone(self.registers()), Arc::unwrap_or_clone(self.anchors()));
@@ -164,7 +164,7 @@ impl DatabaseState {
         self.id.is_default() || matches!(self.phase(), Phase::Active | Phase::Idle)
     }
 
-    /// Notes a use, which keeps its periodic tasks running.
+    /// Marks the database as used, which keeps its periodic tasks running.
     pub fn touch(&self) {
         if !self.was_used.load(Ordering::Relaxed) {
             self.was_used.store(true, Ordering::Relaxed);
@@ -185,10 +185,9 @@ impl DatabaseState {
         });
     }
 
-    /// Waits for a phase.
     pub async fn until(&self, is_awaited: impl Fn(Phase) -> bool) {
         if !is_awaited(self.phase()) {
-            // In a box: every idle task holds this future.
+            // Boxed, because every idle task holds this future.
             drop(Box::pin(self.phase.subscribe().wait_for(|phase| is_awaited(*phase))).await);
         }
     }

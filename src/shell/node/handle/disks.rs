@@ -1,4 +1,4 @@
-//! What this node knows of the members' disks.
+//! The capacities of the members' disks, as reported to this node.
 
 use std::{
     collections::BTreeSet,
@@ -16,11 +16,11 @@ use super::NodeHandle;
 
 #[derive(Debug, Default)]
 pub struct Disks {
-    /// This node's log or applier waits for room.
+    /// This node's log or applier is blocked on a full disk.
     is_stopped: AtomicBool,
-    /// Whether some members go on from their reserves.
+    /// Whether any member is using its disk reserve.
     is_short: AtomicBool,
-    /// The reports, and those members.
+    /// The capacity reports, and the members that use their reserve.
     known: Mutex<(Capacities, BTreeSet<PeerId>)>,
 }
 
@@ -48,7 +48,7 @@ impl Disks {
 }
 
 impl NodeHandle {
-    /// Refuses new data for a partition of which a replica goes on from its disk's reserve.
+    /// Refuses new data for a partition if one of its replicas is using its disk reserve.
     pub fn check_room(&self, partition: PartitionId) -> Result<(), ClusterError> {
         if !self.shared.disks.is_short.load(Relaxed) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What the driver's refusals mean to people.
+//! Converts the driver's errors to user-facing ones.
 
 use kotoba_consensus::raft::Refusal;
 use kotoba_placement::PartitionId;
@@ -6,7 +6,6 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::RequestError;
 
-/// The error of a request to the driver, for people.
 pub fn of_request(error: RequestError, partition: PartitionId) -> ClusterError {
     let place = format!("partition {}", partition.0);
     let (code, what) = match error {

@@ -8,22 +8,22 @@ use super::{Command, NodeHandle};
 
 #[derive(Debug)]
 pub enum FenceCommand {
-    /// Answered with a new fence, and the nodes of its voters.
+    /// Replies with a new fence, and the nodes of its voters.
     Create(oneshot::Sender<Option<(Fence, Vec<PeerId>)>>),
-    /// Answered with whether this node leads all these partitions, and has fenced them.
+    /// Replies whether this node leads all these partitions, and has fenced them.
     Accept { groups: Vec<GroupId>, index: Index, reply: oneshot::Sender<bool> },
-    /// Answered with the end of this node's log of the control group.
+    /// Replies with the end of this node's log of the control group.
     LogEnd(oneshot::Sender<Option<LogEnd>>),
-    /// Answered with this node's term in the control group.
+    /// Replies with this node's term in the control group.
     Term(oneshot::Sender<Option<TermReport>>),
-    /// Answered with this node's leadership of the control group, and the nodes of its voters.
+    /// Replies with this node's leadership of the control group, and the nodes of its voters.
     Leadership(oneshot::Sender<Option<(Leadership, Vec<PeerId>)>>),
     /// The control group has committed this entry.
     Lift(Index),
 }
 
 impl NodeHandle {
-    /// Sends a command and waits for its answer. A stopping node gives the default, which promises nothing.
+    /// Sends a command and waits for its reply. A stopping node returns the default, which guarantees nothing.
     pub async fn fence_request<T: Default>(
         &self,
         command: impl FnOnce(oneshot::Sender<T>) -> FenceCommand,

@@ -1,4 +1,4 @@
-//! How long the driver waits for the log's disk.
+//! Measures the WAL's flush latency for the health monitor.
 
 use std::{
     sync::{Mutex, MutexGuard},
@@ -14,15 +14,15 @@ pub(crate) struct FlushTimer(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// When the flush under way began.
+    /// When the flush in progress began.
     began: Option<Instant>,
-    /// The longest one that finished since the last sample.
+    /// The longest flush completed since the last sample.
     longest: Option<Duration>,
     has_failed: bool,
 }
 
 impl FlushTimer {
-    /// A write waits for the disk.
+    /// Starts timing a flush, unless one is in progress.
     pub(crate) fn begin(&self) {
         self.lock().began.get_or_insert_with(Instant::now);
     }
@@ -38,7 +38,7 @@ impl FlushTimer {
         self.lock().has_failed = true;
     }
 
-    /// What the disk has done since the last call.
+    /// The disk's condition since the last call.
     pub(crate) fn take_sample(&self) -> DiskSample {
         let mut state = self.lock();
         let longest = state.longest.take().max(state.began.map(|began| began.elapsed()));

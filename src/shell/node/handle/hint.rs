@@ -16,7 +16,7 @@ use super::{recency::Recency, status::GroupFault};
 /// Hints about one group, updated by the driver.
 #[derive(Debug, Default)]
 pub struct GroupHint {
-    /// The leader's peer number; 0 where none is known.
+    /// The leader's peer id, or 0 if unknown.
     leader: AtomicU64,
     term: AtomicU64,
     applied: AtomicU64,
@@ -27,7 +27,7 @@ pub struct GroupHint {
     pub(super) seal_limit: AtomicU64,
     fault: OnceLock<GroupFault>,
     recency: Mutex<Recency>,
-    /// Where members last compared their states, and the state digest there.
+    /// The index of the last verification marker, and the state digest at it.
     compared: Mutex<(Index, u128)>,
 }
 
@@ -57,42 +57,42 @@ impl GroupHint {
         self.role.store(u64::from(role == RoleKind::Leader), Ordering::Relaxed);
     }
 
-    /// Why this node's replica is out of service, where it is.
+    /// Why this node's replica is out of service, if it is.
     pub fn fault(&self) -> Option<&GroupFault> {
         self.fault.get()
     }
 
-    /// The replica is out of service from now on.
+    /// Marks the replica as out of service.
     pub(crate) fn set_fault(&self, fault: GroupFault) {
-        // What failed first is what is told.
+        // The first fault is the one reported.
         let _ = self.fault.set(fault);
         self.leader.store(0, Ordering::Relaxed);
         self.role.store(0, Ordering::Relaxed);
     }
 
-    /// The leader named an index, asked at this moment of the node's clock.
-    pub(crate) fn confirmed(&self, asked: Instant, index: Index) {
-        self.recency().confirmed(asked, index, self.applied());
+    /// Records the result of a ReadIndex request that was sent at `requested_at` on the node's clock.
+    pub(crate) fn confirmed(&self, requested_at: Instant, index: Index) {
+        self.recency().confirmed(requested_at, index, self.applied());
     }
 
-    /// How old the state here may be, and whether it is time to ask the leader again.
+    /// The staleness bound of the local state, and whether a new ReadIndex request is due.
     pub(crate) fn staleness(&self) -> (Staleness, bool) {
         let (now, applied) = (clock::now(), self.applied());
         let mut recency = self.recency();
-        (recency.staleness(now, applied), recency.take_turn(now))
+        (recency.staleness(now, applied), recency.should_refresh(now))
     }
 
     fn recency(&self) -> MutexGuard<'_, Recency> {
         self.recency.lock().expect("no holder of this lock panics")
     }
 
-    /// The state digest here at a marker for comparisons, where that was the last one.
+    /// The local state digest at a verification marker, if that was the last marker.
     pub fn digest_at(&self, marker: Index) -> Option<u128> {
         let (index, digest) = *self.compared.lock().expect("no holder of this lock panics");
         (index == marker).then_some(digest)
     }
 
-    /// Others may compare the state here with theirs.
+    /// Publishes a digest for comparison with other replicas.
     pub(crate) fn set_digest_at(&self, marker: Index, digest: u128) {
         *self.compared.lock().expect("no holder of this lock panics") = (marker, digest);
     }
@@ -126,8 +126,8 @@ mod tests {
         hint.confirmed(clock::now(), Index::ZERO);
         let hour = std::time::Duration::from_secs(3600);
         clock::suspend(hour);
-        let (staleness, ask) = hint.staleness();
+        let (staleness, should_refresh) = hint.staleness();
         assert!(staleness.age.is_some_and(|age| age >= hour), "{staleness:?}");
-        assert!(ask);
+        assert!(should_refresh);
     }
 }

@@ -1,4 +1,4 @@
-//! What a node knows of one layout of a database. Its partitions never change, so a request that holds it sees one partitioning.
+//! A node's view of one layout of a database. Its partitions never change, so a request that holds it sees one partitioning.
 
 use std::sync::{
     Arc, Mutex,
@@ -20,16 +20,16 @@ use super::database::DatabaseState;
 /// New leaders of partitions, each of which needs a timestamp. The group ids are local.
 pub type TimestampsWanted = mpsc::UnboundedReceiver<(GroupId, Term)>;
 
-/// Seals keep the data safe. The stage only spares clients their refusals.
+/// Seals provide safety. The stage only spares clients from being refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     Loading,
-    /// It is being sealed or opened, since then.
+    /// Being sealed or opened, since this time.
     Paused(Instant),
     Serving,
     /// It serves only the transactions that began in it.
     Retired,
-    /// A home layout still stands for its database's control group.
+    /// A deleted home layout still represents its database's control group.
     Deleted,
 }
 
@@ -43,7 +43,7 @@ pub struct LayoutState {
     /// The cluster's state with this layout's map.
     view: Mutex<Option<Arc<MetaState>>>,
     stage: watch::Sender<Stage>,
-    /// Follows `stage`, and is cheaper to read.
+    /// Mirrors `stage`, and is cheaper to read.
     is_serving: AtomicBool,
 }
 
@@ -64,7 +64,7 @@ impl LayoutState {
         })
     }
 
-    /// The global id of a local one.
+    /// Maps a local group id to its global id.
     pub fn group(&self, local: GroupId) -> GroupId {
         if local == GroupId::META { self.database.id.control() } else { self.id.group(local) }
     }
@@ -102,15 +102,14 @@ impl LayoutState {
         self.is_serving.load(Ordering::Relaxed)
     }
 
-    /// Whether another layout has taken its place, or its database is purged.
+    /// Whether another layout has replaced it, or its database is purged.
     pub fn is_replaced(&self) -> bool {
         !self.is_serving() && self.stage() >= Stage::Retired
     }
 
-    /// Waits for a stage.
     pub async fn until(&self, is_awaited: impl Fn(Stage) -> bool) {
         if !is_awaited(self.stage()) {
-            // In a box: every idle task holds this future.
+            // Boxed, because every idle task holds this future.
             drop(Box::pin(self.stage.subscribe().wait_for(|stage| is_awaited(*stage))).await);
         }
     }

@@ -1,4 +1,4 @@
-//! What a node measures while it works, for `/metrics`.
+//! The node's Prometheus metrics, served at `/metrics`.
 
 use std::{
     fmt,
@@ -23,38 +23,37 @@ use super::calls::Calls;
 /// A label and its value.
 type Label = [(&'static str, String); 1];
 
-/// What a node measures while it works. Clones are the same figures.
+/// Clones share the same metrics.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     /// Clients' requests.
     pub calls: Calls,
-    /// When the node started, in seconds since 1970.
+    /// The node's start time, in Unix seconds.
     started: u64,
     /// Commits coordinated here that a conflict aborted.
     pub conflicts: Counter,
-    /// Another replica was found to lead a group.
+    /// Leader changes that this node has observed.
     pub(crate) leader_changes: Counter,
-    /// A node was found sick, or a link broken.
+    /// Sick nodes and broken links detected.
     pub(crate) health_alarms: Counter,
-    /// Entries appended for clients, where this node led.
+    /// Entries that this node has appended as leader.
     pub(crate) proposals: Counter,
-    /// Those that were not.
+    /// Proposals that it has refused.
     pub(crate) proposals_refused: Counter,
-    /// From an entry's proposal until it was committed.
+    /// Latency from proposal to commit.
     pub(crate) commits: Histogram,
-    /// A batch of the log, written and flushed.
+    /// Latency of writing and flushing a WAL batch.
     pub(crate) syncs: Histogram,
-    /// To each other node and back.
+    /// Round-trip time to each peer.
     round_trips: Family<Label, Histogram, fn() -> Histogram>,
-    /// Damaged replicas here in whose place new ones were put.
+    /// Damaged local replicas that were replaced.
     pub replaced: Counter,
-    /// Replicas here that held another state than a majority.
+    /// Local replicas whose state differed from the majority's.
     pub differed: Counter,
-    /// Partitions led here whose replicas hold different states, none of them held by a majority.
+    /// Partitions led here whose replicas have diverged, with no state held by a majority.
     pub disputed: Gauge,
-    /// 1 where other machines can reach the node without TLS.
+    /// 1 if other machines can reach the node without TLS.
     pub tls_missing: Gauge,
-    /// Snapshots of a group's state.
     pub(crate) snapshots: Snapshots,
     /// Transactions that began at the safe timestamp, or on the projection beyond it.
     pub weak_reads: Counter,
@@ -62,17 +61,16 @@ pub struct Metrics {
     pub closing_rounds: Counter,
     /// The graph in memory.
     pub projection: ProjectionMetrics,
-    /// The use of search indexes.
     pub search: SearchMetrics,
-    /// The graph store, which counts for itself.
+    /// The graph store keeps its own counters.
     pub store: StoreWatch,
-    /// Connections that were not served because there were too many.
+    /// Connections refused because of the connection limit.
     pub connections_refused: Counter,
-    /// Those that are open.
+    /// Open connections, by port.
     connections: Family<Label, Gauge>,
 }
 
-/// Asks a graph store, whatever its type, for its figures.
+/// Reads the statistics of a graph store of any type.
 #[derive(Clone, Default)]
 pub struct StoreWatch(Arc<OnceLock<Box<dyn Fn() -> StoreFigures + Send + Sync>>>);
 
@@ -83,9 +81,8 @@ impl fmt::Debug for StoreWatch {
 }
 
 impl StoreWatch {
-    /// Begins to watch a node's store.
     pub(crate) fn begin(&self, store: impl GraphStore) {
-        // A node has one.
+        // A node has only one store.
         let _ = self.0.set(Box::new(move || store.figures()));
     }
 
@@ -94,7 +91,7 @@ impl StoreWatch {
     }
 }
 
-/// What became of snapshots.
+/// Counters of Raft snapshots.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshots {
     pub(crate) built: Counter,
@@ -104,7 +101,6 @@ pub(crate) struct Snapshots {
     pub(crate) bytes_received: Counter,
 }
 
-/// The use of search indexes.
 #[derive(Clone, Debug, Default)]
 pub struct SearchMetrics {
     pub hits: Counter,
@@ -117,9 +113,9 @@ pub struct SearchMetrics {
 pub struct ProjectionMetrics {
     /// Statements that have run on it.
     pub hits: Counter,
-    /// Statements that would have, and read the store.
+    /// Eligible statements that read the store instead.
     pub misses: Counter,
-    /// Transactions that needed no timestamp, because a fence stood.
+    /// Transactions that needed no timestamp, because a fence was in place.
     pub fenced_reads: Counter,
     /// The bytes of each of [`Self::PARTS`].
     bytes: [Gauge; 4],
@@ -140,7 +136,7 @@ impl ProjectionMetrics {
     }
 }
 
-/// From a tenth of a millisecond to three seconds: a fast disk's flush, and a wait that clients give up.
+/// Buckets from 0.1 ms (a fast disk's flush) to 3 s (where clients time out).
 fn seconds() -> Histogram {
     Histogram::new(exponential_buckets(1e-4, 2.0, 16))
 }
@@ -180,7 +176,7 @@ impl Metrics {
         self.connections.get_or_create(&[("port", port.to_owned())]).clone()
     }
 
-    /// Another node answered after so long.
+    /// Records a round trip to a peer.
     pub(crate) fn round_trip(&self, node: &NodeId, took: std::time::Duration) {
         self.round_trips.get_or_create(&[("node", node.0.clone())]).observe(took.as_secs_f64());
     }

@@ -1,8 +1,7 @@
-//! How the rest of a node talks to its driver loop.
+//! The interface between the driver loop and the rest of a node.
 //!
-//! Services, streams and the API hold a [`NodeHandle`]. Everything that decides goes through the
-//! driver as a [`Command`]; everything that is only a hint (who leads, what is applied) is read
-//! from [`Shared`] without asking.
+//! Services, streams and the API hold a [`NodeHandle`]. Every decision goes through the driver as a [`Command`]. Hints, such as leaders and
+//! applied indexes, are read directly from [`Shared`].
 
 pub mod calls;
 pub mod database;
@@ -55,7 +54,7 @@ use self::{
 /// A request to the driver loop.
 #[derive(Debug)]
 pub enum Command {
-    /// Append an entry to a group's log; answered when it is applied here, or cannot be.
+    /// Append an entry to a group's log. Replies when it is applied locally, or has failed.
     Propose { group: GroupId, entry: Bytes, responder: Responder },
     /// Like `Propose`, for an entry of a transaction that this node coordinates. With `single_node`, which names the partitions that
     /// were read, it is refused unless that commit holds and this node is the only voter of all partitions.
@@ -66,17 +65,17 @@ pub enum Command {
         single_node: Option<Box<(SingleNodeCommit, Vec<GroupId>)>>,
         reply: oneshot::Sender<ProposalResult>,
     },
-    /// Find an index for a linearizable read; answered with it, at once or when the local state includes it.
+    /// Get a read index for a linearizable read. `until` says whether the reply waits for it to be applied.
     Read {
         group: GroupId,
         mode: ReadMode,
         until: ReadUntil,
         reply: oneshot::Sender<Result<Index, RequestError>>,
     },
-    /// Answered once the local state of a group includes `index`.
+    /// Replies once the group's applied index reaches `index`.
     WaitApplied { group: GroupId, index: Index, reply: oneshot::Sender<Result<Index, RequestError>> },
-    /// Admit a transaction's reader to partitions at a timestamp; answered immediately, for each of them. Without a stable-leader
-    /// window the reader sees all that was acknowledged so far.
+    /// Admit a transaction's reader to partitions at a timestamp. Replies immediately, for each partition. Without a stable-leader window
+    /// the reader sees everything acknowledged so far.
     Admit {
         groups: Vec<GroupId>,
         timestamp: Timestamp,
@@ -87,33 +86,33 @@ pub enum Command {
     LeaderTimestamp { group: GroupId, term: Term, timestamp: Option<Timestamp> },
     /// Create, accept, check or lift a write fence.
     Fence(DatabaseId, FenceCommand),
-    /// Hand leadership of a group over, to this replica or to the best one; answered when that has
-    /// ended, within an election time-out and a heartbeat.
+    /// Transfer a group's leadership to this replica, or to the best candidate. Replies when the transfer ends, within an election timeout
+    /// and a heartbeat.
     Transfer { group: GroupId, to: Option<ReplicaId>, reply: oneshot::Sender<TransferResult> },
     /// Frames from a peer's stream.
     Frame { peer: PeerId, frame: InboundFrame },
-    /// Leaders of groups tell their members: for the meta group, where this node leads it.
+    /// Membership reports from group leaders, for the meta group's leader.
     Members(Vec<GroupMembers>),
-    /// A consensus message of a unary call; answered with the core's own answer to its sender.
+    /// A consensus message from a unary RPC. Replies with the core's response to its sender.
     Consensus { group: GroupId, message: Message, payloads: Vec<Bytes>, reply: oneshot::Sender<Message> },
-    /// The meta group's state, told by another node: this one's own replica does not follow any more.
+    /// The meta group's state from another node, because the local replica no longer follows.
     AdoptMeta(Arc<MetaState>),
-    /// A replica of this node holds a wrong state: it takes part in nothing any more.
+    /// Take a local replica whose state is wrong out of service.
     TakeOut { group: GroupId, replica: ReplicaId, fault: GroupFault },
     /// The stream to a peer was closed by the other side.
     PeerClosed(PeerId),
     /// [`Shared::health`] has changed.
     HealthChanged,
-    /// What this node's groups of a layout are doing.
+    /// Get the status of this node's groups of a layout.
     Status(Arc<LayoutState>, oneshot::Sender<Vec<GroupStatus>>),
-    /// Go on removing from the log's files what was applied at the first such request; answered with whether that is done.
+    /// Continue removing from the WAL's files what was applied at the first such request. Replies whether that is done.
     ScrubLog { request: u64, reply: oneshot::Sender<bool> },
-    /// Remove the snapshot files of earlier states; answered with whether that has succeeded.
+    /// Remove the snapshot files of earlier states. Replies whether that has succeeded.
     ScrubSnapshots(oneshot::Sender<bool>),
     /// Whether replicas of deleted layouts are still here.
     HasLeftovers(oneshot::Sender<bool>),
-    /// Give a replica that has lost its state the one in this file; answered when it has, with false if its log does not
-    /// continue that yet, and not at all after a failure.
+    /// Import this file into a replica that has lost its state. Replies true when done, false if its log does not continue from that state
+    /// yet, and not at all after a failure.
     ImportState { group: GroupId, position: Position, file: PathBuf, reply: oneshot::Sender<bool> },
     /// Flush, persist and stop.
     Stop(oneshot::Sender<()>),
@@ -153,7 +152,7 @@ impl Command {
     }
 }
 
-/// A reader's admission index, from which on a partition's state can serve it. The local state includes it.
+/// A reader's admission index, from which a partition's state can serve it. The local state includes it.
 #[derive(Debug)]
 pub enum Admission {
     /// This node has applied its whole log, and is the only voter or vouched for by the stable-leader window.
@@ -162,30 +161,30 @@ pub enum Admission {
     Later(oneshot::Receiver<Result<Index, RequestError>>),
 }
 
-/// When a read is answered.
+/// When a read request gets its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadUntil {
     /// As soon as the leader has confirmed an index.
     Confirmed,
-    /// When the local state includes that.
+    /// When that index is applied locally.
     Applied,
-    /// When it includes that, and this entry.
+    /// When that index and this one are applied locally.
     Includes(Index),
 }
 
-/// Where the answer to a proposal goes.
+/// Where a proposal's result is sent.
 #[derive(Debug)]
 pub enum Responder {
-    /// To one who waits for nothing else.
+    /// A dedicated channel.
     One(oneshot::Sender<ProposalResult>),
-    /// To one who has many under way: beside the asker's own number for the proposal.
+    /// A shared channel, with the caller's id for the proposal.
     Many(u64, mpsc::UnboundedSender<(u64, ProposalResult)>),
-    /// Nobody waits.
+    /// The result is discarded.
     Nobody,
 }
 
 impl Responder {
-    /// Sends the answer. An asker that is gone does not want it.
+    /// Sends the result. The caller may have stopped waiting.
     pub(crate) fn answer(self, result: ProposalResult) {
         match self {
             Self::One(to) => drop(to.send(result)),
@@ -195,35 +194,31 @@ impl Responder {
     }
 }
 
-/// What became of a proposal.
 pub type ProposalResult = Result<Applied, RequestError>;
 
-/// How handing leadership over ended, or why it did not begin.
+/// How a leadership transfer ended, or why it did not start.
 pub type TransferResult = Result<TransferOutcome, RequestError>;
 
 /// A proposal that was committed and applied.
 #[derive(Clone, Debug)]
 pub struct Applied {
-    /// Where its entry stands.
     pub index: Index,
-    /// What the state machine said. Meta commands answer with their own encoding.
+    /// Meta commands return their own encoding.
     pub outcome: AppliedOutcome,
 }
 
-/// What the state machine said.
+/// The state machine's result for an entry.
 #[derive(Clone, Debug)]
 pub enum AppliedOutcome {
-    /// The graph's answer.
     Graph(Outcome, Report),
-    /// The meta group's answer.
     Meta(Result<MetaOutcome, LevelRefusal>),
-    /// A marker: members keep their state at its index for a comparison.
+    /// A verification marker: members keep their state at its index for comparison.
     Verify,
     /// The outcome of a transaction's entry.
     Transaction(Answer),
 }
 
-/// Why the driver did not do what was asked.
+/// Why a request to the driver failed.
 #[derive(Clone, Debug)]
 pub enum RequestError {
     /// The core refused.
@@ -233,7 +228,7 @@ pub enum RequestError {
     OutcomeUnknown,
     /// This node has no replica of the group.
     NotHere,
-    /// The group is quarantined, damaged or faulted: the reason for people.
+    /// The group is quarantined, damaged or faulted.
     Faulted(GroupFault),
     /// The node is stopping.
     Stopping,
@@ -244,7 +239,7 @@ pub enum RequestError {
 pub enum Lifetime {
     Database,
     Layout,
-    /// The same, but not while it is loading.
+    /// Like `Layout`, but not while the layout is loading.
     Service,
 }
 
@@ -288,7 +283,7 @@ impl NodeHandle {
         self.spawn_for(Lifetime::Service, Box::pin(task));
     }
 
-    /// The task of an idle database also has to be told when the node stops.
+    /// Also cancels the task when the node stops, which that of an idle database would not notice.
     pub fn spawn_for(&self, lifetime: Lifetime, task: BoxFuture<'static, ()>) {
         let Self { commands, database, layout, .. } = self.clone();
         kotoba_runtime::spawn(async move {
@@ -308,8 +303,8 @@ impl NodeHandle {
         });
     }
 
-    /// Whether a replica's seal refuses a snapshot, or without one the latest state. A strong reader asks once the replica has applied
-    /// its read index: this node may not have heard of a drop or a switch.
+    /// Whether a replica's seal refuses a snapshot, or the latest state if there is none. A strong reader checks once the replica has
+    /// applied its read index: this node may not know of a drop or a layout switch yet.
     pub fn is_sealed(&self, group: GroupId, snapshot: Option<Timestamp>) -> bool {
         let limit = self.hint(group).map_or(0, |hint| hint.seal_limit.load(Ordering::Acquire));
         limit != u64::MAX
@@ -324,14 +319,14 @@ impl NodeHandle {
         failed.filter(|group| self.layout.group(group.local()) != *group).collect()
     }
 
-    /// The global ids of this node's replicas that have lost only their state, and what each had applied.
+    /// The global ids of this node's replicas that have lost only their state, with their applied indexes.
     pub fn lost_states(&self) -> Vec<(GroupId, Index)> {
         let hints = self.shared.hints.read().expect("no holder of this lock panics");
         let lost = hints.iter().filter(|(_, hint)| hint.fault().is_some_and(GroupFault::is_lost_state));
         lost.map(|(group, hint)| (*group, hint.applied())).collect()
     }
 
-    /// Sends a command whose answer is yes or no.
+    /// Sends a command whose reply is a boolean.
     pub async fn ask(
         &self,
         command: impl FnOnce(oneshot::Sender<bool>) -> Command,
@@ -347,8 +342,7 @@ impl NodeHandle {
         hints.iter().map(|(group, hint)| (*group, Arc::clone(hint))).collect()
     }
 
-    /// An index at or above every write to a group that was completed before the call. A replica that follows a
-    /// leader asks that one.
+    /// A read index: at or above every write to the group that completed before the call. A follower gets it from its leader.
     pub async fn read(
         &self,
         group: GroupId,
@@ -400,15 +394,14 @@ impl NodeHandle {
         answer.await.map_err(|_| RequestError::Stopping)?
     }
 
-    /// Hands leadership of a group over, to this replica or to the best one there is.
+    /// Transfers a group's leadership to this replica, or to the best candidate.
     pub(crate) async fn transfer(&self, group: GroupId, to: Option<ReplicaId>) -> TransferResult {
         let (reply, answer) = oneshot::channel();
         self.send(Command::Transfer { group, to, reply }).await?;
         answer.await.map_err(|_| RequestError::Stopping)?
     }
 
-    /// Lets others lead what this node leads, and returns when they do: until then its votes may be
-    /// needed.
+    /// Transfers all leaderships away, and waits for the new leaders: until then this node's votes may be needed.
     pub async fn hand_over(&self) {
         let led = self.all_hints().into_iter().filter(|(_, hint)| hint.leads());
         let led =
@@ -419,18 +412,18 @@ impl NodeHandle {
                 if let Ok(TransferOutcome::SteppedDown) = handle.transfer(group, None).await {
                     let own = handle.shared.peer;
                     let another_leads = || hint.leader().is_some_and(|leader| leader != own);
-                    // An error means that the node is gone, and nobody has to wait for it.
+                    // An error means that the node has stopped.
                     while !another_leads() && changes.changed().await.is_ok() {}
                 }
             })
         });
         for task in handing_over.collect::<Vec<_>>() {
-            // A task that panicked has said so, and keeps nobody from stopping.
+            // A panic was already reported, and must not block the shutdown.
             let _ = task.await;
         }
     }
 
-    /// What this node's groups of the database are doing.
+    /// The status of this node's groups of the database.
     pub async fn status(&self) -> Result<Vec<GroupStatus>, RequestError> {
         let (reply, answer) = oneshot::channel();
         self.send(Command::Status(Arc::clone(&self.layout), reply)).await?;
@@ -453,7 +446,7 @@ impl NodeHandle {
         HealthProblem::all(&self.shared.health.borrow(), &meta)
     }
 
-    /// The hint about a group this node has.
+    /// The hint for a local replica.
     pub fn hint(&self, group: GroupId) -> Option<Arc<GroupHint>> {
         self.shared
             .hints
@@ -470,7 +463,7 @@ impl NodeHandle {
     }
 }
 
-/// Whether a message answers a unary call of the given kind.
-pub(crate) fn answers(body: &Body) -> bool {
+/// Whether a message can be the response to a unary call.
+pub(crate) fn is_unary_response(body: &Body) -> bool {
     matches!(body, Body::RequestVoteReply(_) | Body::AppendReply(_) | Body::HeartbeatReply(_))
 }

@@ -1,8 +1,8 @@
-//! Since when a replica's state is known to be complete, for reads that do not wait for it to be.
+//! Staleness bounds for reads that do not wait for a replica to catch up.
 //!
-//! Whoever asks the leader for an index at some moment knows: a state that includes it includes everything that
-//! was acknowledged before that moment. Both times are of one clock, so however long a message travels, the age
-//! that is told is never too low. It is the node's clock, which goes on while the machine is suspended.
+//! If a ReadIndex request is sent at time t, a state that includes the returned index includes every write acknowledged before t. Both ends
+//! of the age are read from the node's clock, so network delay never makes it too low. That clock keeps running while the machine is
+//! suspended.
 
 use std::time::Duration;
 
@@ -10,54 +10,54 @@ use kotoba_consensus::raft::Index;
 use kotoba_rpc::types::Staleness;
 use tokio::time::Instant;
 
-/// While a state is read without waiting, the leader is asked this often, at most.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+/// The minimum interval between ReadIndex requests on behalf of such reads.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What is known of one group's state on this node.
+/// Tracks the staleness of one local replica.
 #[derive(Debug, Default)]
 pub(crate) struct Recency {
-    /// The state includes everything that was acknowledged before then.
+    /// The state includes everything acknowledged before this time.
     complete: Option<Instant>,
-    /// When the leader was asked for an index, and which it was, where that is not applied yet.
+    /// The send time and result of a ReadIndex request whose index is not applied yet.
     pending: Option<(Instant, Index)>,
     /// The highest index known to be committed.
     committed: Index,
-    asked: Option<Instant>,
+    requested_at: Option<Instant>,
 }
 
 impl Recency {
-    /// The leader named an index, asked at this moment.
-    pub(crate) fn confirmed(&mut self, asked: Instant, index: Index, applied: Index) {
+    /// Records the result of a ReadIndex request.
+    pub(crate) fn confirmed(&mut self, requested_at: Instant, index: Index, applied: Index) {
         self.committed = self.committed.max(index);
-        self.settle(applied);
+        self.on_applied(applied);
         if index <= applied {
-            self.complete = self.complete.max(Some(asked));
+            self.complete = self.complete.max(Some(requested_at));
         } else if self.pending.is_none() {
-            // One that came earlier is reached earlier.
-            self.pending = Some((asked, index));
+            // Keep the earlier request, whose index is applied first.
+            self.pending = Some((requested_at, index));
         }
     }
 
-    fn settle(&mut self, applied: Index) {
-        if let Some((asked, _)) = self.pending.take_if(|(_, index)| *index <= applied) {
-            self.complete = self.complete.max(Some(asked));
+    fn on_applied(&mut self, applied: Index) {
+        if let Some((requested_at, _)) = self.pending.take_if(|(_, index)| *index <= applied) {
+            self.complete = self.complete.max(Some(requested_at));
         }
     }
 
-    /// How old a state may be that has everything up to `applied`.
+    /// The staleness bound of the state at `applied`.
     pub(crate) fn staleness(&mut self, now: Instant, applied: Index) -> Staleness {
-        self.settle(applied);
+        self.on_applied(applied);
         Staleness {
             age: self.complete.map(|complete| now.saturating_duration_since(complete)),
             entries: self.committed.0.saturating_sub(applied.0),
         }
     }
 
-    /// Whether it is time to ask the leader again; if so, that is taken for done.
-    pub(crate) fn take_turn(&mut self, now: Instant) -> bool {
-        let due = self.asked.is_none_or(|asked| now.saturating_duration_since(asked) >= ASK_EVERY);
+    /// Whether a ReadIndex request is due. If so, it is recorded as sent.
+    pub(crate) fn should_refresh(&mut self, now: Instant) -> bool {
+        let due = self.requested_at.is_none_or(|requested_at| now.saturating_duration_since(requested_at) >= REFRESH_INTERVAL);
         if due {
-            self.asked = Some(now);
+            self.requested_at = Some(now);
         }
         due
     }
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_age_counts_from_the_question_whose_index_is_applied() {
+    fn the_age_counts_from_the_request_whose_index_is_applied() {
         let begin = Instant::now();
         let at = |millis| begin + Duration::from_millis(millis);
         let age = |millis| Some(Duration::from_millis(millis));
@@ -87,11 +87,11 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_is_not_asked_too_often() {
+    fn read_index_requests_are_rate_limited() {
         let begin = Instant::now();
         let mut recency = Recency::default();
-        assert!(recency.take_turn(begin));
-        assert!(!recency.take_turn(begin + ASK_EVERY / 2));
-        assert!(recency.take_turn(begin + ASK_EVERY));
+        assert!(recency.should_refresh(begin));
+        assert!(!recency.should_refresh(begin + REFRESH_INTERVAL / 2));
+        assert!(recency.should_refresh(begin + REFRESH_INTERVAL));
     }
 }

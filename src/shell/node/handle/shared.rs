@@ -1,4 +1,4 @@
-//! What a node knows and anyone may look at: hints, never decisions.
+//! State that the driver shares with the rest of the node. It holds hints, never decisions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,32 +35,28 @@ pub struct Shared {
     /// The members that are marked absent. Never older than `meta`, like the next two.
     absent: RwLock<BTreeSet<PeerId>>,
     pub directory: watch::Sender<Arc<Directory>>,
-    /// Those of the directory, and the home layout of each database.
+    /// The directory's layouts, and the home layout of each database.
     layouts: RwLock<BTreeMap<LayoutId, Arc<LayoutState>>>,
     /// The default database. Its registers also have the cluster's users and settings.
     pub default_database: Arc<DatabaseState>,
-    /// The cluster's feature level, as far as it is known here. It only rises.
+    /// The highest known feature level of the cluster. It only rises.
     pub(crate) level: AtomicU32,
-    /// Per group, by its global id: who leads, as far as this node knows.
+    /// The hints of local replicas, by global group id.
     pub hints: RwLock<GroupMap<Arc<GroupHint>>>,
-    /// Figures of the log's writer.
     pub log: Arc<WalMetrics>,
-    /// What is measured.
     pub metrics: Metrics,
-    /// What subscribers are told.
+    /// Events for subscribers.
     pub events: broadcast::Sender<ClusterEvent>,
     /// Changes whenever any group's role or leader does.
     pub changes: watch::Sender<u64>,
-    /// There is no room on the disk.
     pub disk_full: AtomicBool,
     pub disks: Disks,
-    /// How long the log takes to flush.
     pub(crate) flushes: FlushTimer,
     /// Which members are sick.
     pub health: watch::Sender<HealthView>,
     /// The node is stopping: it sheds leaderships, and its health reports tell the peers.
     pub draining: AtomicBool,
-    /// This node's number.
+    /// This node's id.
     pub peer: PeerId,
 }
 
@@ -105,7 +101,7 @@ impl Shared {
         Arc::clone(&self.meta.read().expect("no holder of this lock panics"))
     }
 
-    /// The same with the directory of that moment.
+    /// The meta state together with the matching directory.
     pub fn meta_and_directory(&self) -> (Arc<MetaState>, Arc<Directory>) {
         let meta = self.meta.read().expect("no holder of this lock panics");
         (Arc::clone(&meta), self.directory())
@@ -125,12 +121,12 @@ impl Shared {
         self.absent.read().expect("no holder of this lock panics").clone()
     }
 
-    /// What should move next, where these members are absent.
+    /// Plans the next replica moves, given the absent members.
     pub fn plan<'a>(&self, meta: &'a MetaState, absent: &BTreeSet<PeerId>) -> Plan<'a> {
         Plan::with_directory(meta, absent, self.level(), &self.directory())
     }
 
-    /// Remembers what the meta group decided, and returns it, unless something later is known.
+    /// Caches and returns the meta group's state, unless a newer one is known.
     pub fn learn_meta(&self, meta: MetaGroup) -> Option<Arc<MetaState>> {
         self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
         self.default_database.learn_control(meta.control());
@@ -163,7 +159,7 @@ impl Shared {
             let database = Arc::clone(&layouts[&layout.database.home()].database);
             layouts.entry(id).or_insert_with(|| LayoutState::new(id, database, layout.partitions()));
         }
-        // Before the stages: whoever finds a layout retired looks for its successor there.
+        // Publish before the stages change: a caller that finds a layout retired looks up its successor in the directory.
         self.directory.send_replace(Arc::clone(directory));
         layouts.retain(|id, layout| {
             layout.follow(directory);

@@ -1,4 +1,4 @@
-//! What a node reports about its groups.
+//! Status reports and faults of a node's groups.
 
 use std::{fmt, time::Duration};
 
@@ -7,8 +7,7 @@ use kotoba_consensus::raft::{GroupId, Index, PeerId, Replica, RoleKind, Term};
 use kotoba_placement::{GroupIdExt as _, PartitionId, database::LayoutId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
-/// Why a replica of this node is out of service: it takes part in nothing until the node restarts or
-/// its directory is replaced.
+/// Why a local replica is out of service. It stays so until the node restarts or its directory is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupFault {
     code: ErrorCode,
@@ -16,7 +15,7 @@ pub struct GroupFault {
 }
 
 impl GroupFault {
-    /// How the description of a replica ends that has lost only its state.
+    /// The suffix of the description of a replica that has lost only its state.
     pub const REFETCHING: &str =
         "; its log is intact, so it keeps voting and fetches the state of another replica";
 
@@ -32,8 +31,8 @@ impl GroupFault {
         Self { code, what: what.into() }
     }
 
-    /// What a replica says whose log has lost what is in some entries, until others have given it back.
-    pub(crate) fn of_lacking(replica: &Replica) -> Option<Self> {
+    /// The fault of a replica with damaged log entries, until they are refetched from other members.
+    pub(crate) fn of_damaged_entries(replica: &Replica) -> Option<Self> {
         let lacking: Vec<_> = replica.lacking().map(|index| index.0).collect();
         let runs = lacking.chunk_by(|before, next| before + 1 == *next);
         let runs: Vec<_> = runs
@@ -50,12 +49,12 @@ impl GroupFault {
         (!lacking.is_empty()).then(|| Self::new(ErrorCode::DataDirDamaged, what))
     }
 
-    /// Whether what it holds is damaged, so that only a new replica can take its place.
+    /// Whether the replica's data is damaged, so that it must be replaced.
     pub fn is_damage(&self) -> bool {
         self.code == ErrorCode::DataDirDamaged && !self.is_lost_state()
     }
 
-    /// The error of whoever needs this replica.
+    /// The error for requests that need this replica.
     pub(crate) fn error(&self, group: GroupId) -> ClusterError {
         let what = format!("this node's replica of {} is out of service: {}", name_of(group), self.what);
         ClusterError::new(self.code, what)
@@ -68,7 +67,7 @@ impl fmt::Display for GroupFault {
     }
 }
 
-/// A group as people know it.
+/// A group's name in messages.
 pub fn name_of(group: GroupId) -> String {
     match (PartitionId::of_group(group.local()), LayoutId::of(group).0) {
         (None, 0) => "the meta group".to_owned(),
@@ -78,34 +77,33 @@ pub fn name_of(group: GroupId) -> String {
     }
 }
 
-/// What one group of this node is doing.
+/// The status of one local replica.
 #[derive(Clone, Debug)]
 pub struct GroupStatus {
     pub group: GroupId,
     pub role: RoleKind,
-    /// Not a voter (yet): the log is being sent to it.
+    /// A non-voting replica.
     pub learner: bool,
     pub term: Term,
     pub leader: Option<PeerId>,
     pub last: Index,
     pub commit: Index,
     pub applied: Index,
-    /// Elections this replica began.
+    /// Elections that this replica has started.
     pub elections: u64,
-    /// Where it leads: the other members' nodes, and how many entries they are not known to have.
+    /// On a leader: each follower's node, and how many entries it has not acknowledged.
     pub follower_lags: Vec<(PeerId, u64)>,
-    /// Where it leads: the longest time for which a replica has lacked a committed entry.
+    /// On a leader: the longest time for which a replica has lacked a committed entry.
     pub replication_lag: Duration,
     /// State digest at `applied`, hex.
     pub digest: String,
-    /// Feature level there.
+    /// Feature level at `applied`.
     pub level: FeatureLevel,
-    /// What is damaged or failed.
     pub fault: Option<GroupFault>,
 }
 
 impl GroupStatus {
-    /// Of a group that was taken out.
+    /// The status of a replica that is out of service.
     pub(crate) fn stopped(
         group: GroupId,
         applied: Index,

@@ -1,4 +1,4 @@
-//! When this node last had a timestamp from the oracle. Single writes take the highest one that it knows, so that is about their time.
+//! Tracks when this node last got a timestamp from the oracle. Single writes use the highest known timestamp, so this bounds its age.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -7,9 +7,9 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How old the timestamp of a single write may be. At half of that, a new one is fetched beside the writes.
+/// The maximum age of a single write's timestamp. At half of it, a new one is fetched in the background.
 const AGE_MAX: Duration = Duration::from_secs(1);
-/// How long writes do without one after the oracle has not answered.
+/// How long writes skip the refresh after the oracle has failed to respond.
 const BACKOFF: Duration = Duration::from_secs(5);
 
 /// What a single write has to do about its timestamp.
@@ -23,7 +23,7 @@ pub(crate) enum Refresh {
 #[derive(Debug)]
 pub struct TimestampAge {
     began: Instant,
-    /// In milliseconds since then.
+    /// In milliseconds since `began`.
     allocated_at: AtomicU64,
     refresh_at: AtomicU64,
     stale_at: AtomicU64,

@@ -1,8 +1,7 @@
-//! Snapshots on their way to a peer, on a connection of their own.
+//! Sends snapshot chunks to a peer on a dedicated connection.
 //!
-//! The connection is made when there is something to send and ends when there was nothing for a
-//! while. What waits when it breaks is lost: the core notices by the missing answers and sends
-//! again from what has arrived.
+//! The connection is opened on demand and closed when idle. Chunks that are queued when it breaks are lost: the core notices the missing
+//! replies, and resumes from what has arrived.
 
 use std::{
     fmt,
@@ -20,25 +19,25 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
     PeerId, Peers,
-    outbound::{connect, introduced},
+    outbound::{connect, request_with_hello},
     queue::{Pushed, message_bytes},
 };
 
-/// Parts that wait for one peer, at most.
+/// The maximum number of queued chunks per peer.
 const BULK_ITEMS_MAX: usize = 1024;
-/// Bytes that wait for one peer, at most.
+/// The maximum queued bytes per peer.
 const BULK_BYTES_MAX: usize = 64 << 20;
-/// How long a connection stays without anything to send.
+/// The connection's idle timeout.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
-/// The way of snapshots to one peer.
+/// Sends snapshots to one peer.
 #[derive(Default)]
 pub(super) struct BulkSender(Mutex<Option<Link>>);
 
-/// A connection, and what waits for it.
+/// A connection's send queue.
 #[derive(Clone)]
 struct Link {
-    parts: mpsc::Sender<v1::RaftMessage>,
+    chunks: mpsc::Sender<v1::RaftMessage>,
     bytes: Arc<AtomicUsize>,
 }
 
@@ -49,17 +48,17 @@ impl fmt::Debug for BulkSender {
 }
 
 impl BulkSender {
-    /// Queues a part; makes a connection where there is none.
+    /// Queues a chunk, and opens a connection if there is none.
     pub(super) fn send(&self, peers: &Peers, peer: PeerId, message: v1::RaftMessage) -> Pushed {
         let mut link = self.0.lock().expect("no holder of this lock panics");
-        let live = link.take().filter(|link| !link.parts.is_closed());
+        let live = link.take().filter(|link| !link.chunks.is_closed());
         let live = live.unwrap_or_else(|| open(peers.clone(), peer));
         let pushed = live.push(message);
         *link = Some(live);
         pushed
     }
 
-    /// Ends the connection once what waits is sent.
+    /// Closes the connection once its queue is drained.
     pub(super) fn close(&self) {
         *self.0.lock().expect("no holder of this lock panics") = None;
     }
@@ -72,7 +71,7 @@ impl Link {
             return Pushed::Full;
         }
         self.bytes.fetch_add(size, Ordering::Relaxed);
-        match self.parts.try_send(message) {
+        match self.chunks.try_send(message) {
             Ok(()) => Pushed::Queued,
             Err(refused) => {
                 self.bytes.fetch_sub(size, Ordering::Relaxed);
@@ -86,41 +85,41 @@ impl Link {
 }
 
 fn open(peers: Peers, peer: PeerId) -> Link {
-    let (parts, waiting) = mpsc::channel(BULK_ITEMS_MAX);
+    let (chunks, waiting) = mpsc::channel(BULK_ITEMS_MAX);
     let bytes = Arc::new(AtomicUsize::new(0));
-    let link = Link { parts, bytes: Arc::clone(&bytes) };
-    // Chunks of snapshots come from a thread that knows no runtime.
+    let link = Link { chunks, bytes: Arc::clone(&bytes) };
+    // Chunks come from a thread outside the runtime.
     let runtime = peers.0.runtime.clone();
     runtime.spawn(async move {
         let Some(mut relay) = peers.member_of(peer).map(|member| member.relay.subscribe()) else { return };
-        let carried = tokio::select! {
+        let sent = tokio::select! {
             biased;
             Ok(()) = relay.changed() => Ok(()),
-            carried = carry(&peers, peer, waiting, &bytes) => carried,
+            sent = send_chunks(&peers, peer, waiting, &bytes) => sent,
         };
-        if let Err(reason) = carried {
+        if let Err(reason) = sent {
             tracing::warn!(peer = peer.0, "snapshot stream broke: {reason}");
         }
     });
     link
 }
 
-/// Connects, then sends until there is nothing more to send. Dropping `waiting` drops what waits.
-async fn carry(
+/// Connects, and sends until the connection is idle. Dropping `waiting` discards the queued chunks.
+async fn send_chunks(
     peers: &Peers,
     peer: PeerId,
     mut waiting: mpsc::Receiver<v1::RaftMessage>,
     bytes: &AtomicUsize,
 ) -> Result<(), String> {
     let address = peers.address_of(peer).ok_or("the peer is no member any more")?;
-    // Only on the main stream does the receiver prove who it is.
+    // The receiver authenticates itself only on the main stream.
     if peers.authenticator().is_enforcing() && !peers.is_connected(peer) {
         return Err("the node has not authenticated itself".to_owned());
     }
     let mut client =
         connect(peers, &address, peers.tunnel_to(peer)).await.map_err(|error| error_chain(&error))?;
     let (outgoing, stream) = mpsc::channel(1);
-    let request = introduced(peers, peer, ReceiverStream::new(stream));
+    let request = request_with_hello(peers, peer, ReceiverStream::new(stream));
     let mut answers =
         client.snapshot_stream(request).await.map_err(|status| status_chain(&status))?.into_inner();
     loop {
@@ -130,13 +129,13 @@ async fn carry(
                 Ok(_) => Err("the peer ended it".into()),
                 Err(status) => Err(status_chain(&status)),
             },
-            part = timeout(IDLE_MAX, waiting.recv()) => {
-                let Ok(Some(part)) = part else { return Ok(()) };
-                let size = message_bytes(&part);
+            chunk = timeout(IDLE_MAX, waiting.recv()) => {
+                let Ok(Some(chunk)) = chunk else { return Ok(()) };
+                let size = message_bytes(&chunk);
                 peers.0.pacer.pass(size as u64).await;
                 bytes.fetch_sub(size, Ordering::Relaxed);
-                // The transport gone shows in `answers`, with its reason.
-                let _ = outgoing.send(part).await;
+                // A transport failure shows up in `answers`, with its reason.
+                let _ = outgoing.send(chunk).await;
             }
         }
     }

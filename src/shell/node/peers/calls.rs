@@ -23,7 +23,7 @@ pub trait CallHandler: Send + Sync {
     fn handle(&self, request: Bytes, reply: CallReplier);
 }
 
-/// Answers one call.
+/// Replies to one call.
 #[derive(Debug)]
 pub struct CallReplier {
     id: u64,

@@ -1,4 +1,4 @@
-//! Notices members of another cluster that dial this node under its own name: they hold it for one of theirs.
+//! Detects claims: members of another cluster dial this node by its own name, because they take it for one of their members.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use kotoba_db_cluster_proto::v1;
 use kotoba_placement::{ADDRESS_BYTES_MAX, ClusterId};
 use tokio::sync::watch;
 
-/// Anybody may dial, and a few members are enough to join through.
+/// Anyone can dial, and a few members are enough to join through.
 const CLAIMS_MAX: usize = 16;
 
 /// The addresses of those members, with their cluster.

@@ -22,14 +22,14 @@ use super::{Member, Peers};
 const TICK_MIN: Duration = Duration::from_millis(1);
 const TICK_MAX: Duration = Duration::from_millis(250);
 
-/// The protocol and its time.
-pub(super) struct Gossiping {
+/// The gossip state machine and its logical clock.
+pub(super) struct GossipState {
     gossip: Gossip,
     /// Counted in ticks: a node that was paused does not blame the others for its silence.
     now: Duration,
 }
 
-fn lock(state: &Mutex<Gossiping>) -> MutexGuard<'_, Gossiping> {
+fn lock(state: &Mutex<GossipState>) -> MutexGuard<'_, GossipState> {
     state.lock().expect("no holder of this lock panics")
 }
 
@@ -45,11 +45,11 @@ impl Peers {
         };
         let tick = (timing.heartbeat / 4).min(timing.gossip).min(timing.detection).clamp(TICK_MIN, TICK_MAX);
         let gossip = Gossip::new(self.0.config.own, timing);
-        let state = self.0.gossiping.get_or_init(|| Mutex::new(Gossiping { gossip, now: Duration::ZERO }));
+        let state = self.0.gossip_state.get_or_init(|| Mutex::new(GossipState { gossip, now: Duration::ZERO }));
         while let Some(links) = self.links() {
             let before = self.sightings();
             let messages = {
-                let Gossiping { gossip, now } = &mut *lock(state);
+                let GossipState { gossip, now } = &mut *lock(state);
                 *now += tick;
                 gossip.tick(*now, &links)
             };
@@ -61,20 +61,20 @@ impl Peers {
         }
     }
 
-    /// What gossip says of the other members.
+    /// The other members' liveness, according to gossip.
     pub fn sightings(&self) -> BTreeMap<PeerId, MemberLiveness> {
-        self.0.gossiping.get().map(|state| lock(state).gossip.others().clone()).unwrap_or_default()
+        self.0.gossip_state.get().map(|state| lock(state).gossip.others().clone()).unwrap_or_default()
     }
 
     pub(super) fn receive_gossip(&self, from: PeerId, message: &v1::Gossip) {
-        let Some(state) = self.0.gossiping.get() else { return };
-        let heartbeats = message.heartbeats.iter().take(NODES_MAX).map(|told| Heartbeat {
-            peer: PeerId(told.peer),
-            count: told.count,
-            age: Duration::from_millis(told.age_millis),
+        let Some(state) = self.0.gossip_state.get() else { return };
+        let heartbeats = message.heartbeats.iter().take(NODES_MAX).map(|heartbeat| Heartbeat {
+            peer: PeerId(heartbeat.peer),
+            count: heartbeat.count,
+            age: Duration::from_millis(heartbeat.age_millis),
         });
         let answer = {
-            let Gossiping { gossip, now } = &mut *lock(state);
+            let GossipState { gossip, now } = &mut *lock(state);
             gossip.receive(*now, from, &Message { heartbeats: heartbeats.collect(), asks: message.asks })
         };
         if let Some(answer) = answer {

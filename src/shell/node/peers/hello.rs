@@ -1,4 +1,4 @@
-//! How nodes introduce themselves, and who is refused.
+//! The peer handshake: hello messages, and the checks that admit or refuse a node.
 
 use std::{
     fmt,
@@ -19,18 +19,18 @@ use crate::data_dir::{
     node_key::{Challenge, NodeKey, PublicKey},
 };
 
-/// The version of what nodes say to each other. Nodes of different versions do not talk.
+/// The version of the peer protocol. Nodes of different versions refuse each other.
 pub const PROTOCOL_VERSION: u32 = 2;
 /// Metadata of a refused call: the code of its error, `KDB-0012`.
 pub(crate) const ERROR_CODE_METADATA: &str = "kdb-error-code";
 
-/// What this node says of itself. Shared, because it changes once: when there is a cluster.
+/// This node's hello. It is shared, because it changes once the node is in a cluster.
 #[derive(Clone, Debug)]
 pub struct LocalHello(Arc<RwLock<v1::Hello>>, Arc<NodeKey>);
 
 impl LocalHello {
-    /// The introduction of a node that was told to begin a cluster at these addresses, its own
-    /// included. `identity` must be durable by now: peers will hold the node to it.
+    /// The hello of a node that is to bootstrap a cluster at these addresses, its own included. `identity` must already be durable, because
+    /// peers rely on it.
     pub fn new(
         identity: &Identity,
         key: NodeKey,
@@ -52,7 +52,7 @@ impl LocalHello {
             public_key: Bytes::copy_from_slice(&key.public().0),
             ..v1::Hello::default()
         };
-        tell_membership(&mut hello, identity);
+        set_membership(&mut hello, identity);
         Self(Arc::new(RwLock::new(hello)), Arc::new(key))
     }
 
@@ -61,32 +61,32 @@ impl LocalHello {
         &self.1
     }
 
-    /// Says from now on which cluster the node belongs to, where its identity has one.
+    /// Advertises the node's cluster, if its identity has one.
     pub(crate) fn update(&self, identity: &Identity) {
-        tell_membership(&mut self.0.write().expect("no holder of this lock panics"), identity);
+        set_membership(&mut self.0.write().expect("no holder of this lock panics"), identity);
     }
 
-    /// Says from now on that the node leads only where nobody else can.
+    /// Advertises that the node leads only if no other node can.
     pub fn set_election_delay(&self) {
         self.0.write().expect("no holder of this lock panics").has_election_delay = true;
     }
 
-    /// Says from now on that the node can do feature levels up to this one.
+    /// Advertises support for feature levels up to this one.
     pub fn offer(&self, level: FeatureLevel) {
         self.0.write().expect("no holder of this lock panics").feature_level = level.number();
     }
 
-    /// The highest feature level that the node says it can do.
+    /// The highest feature level that the node advertises.
     pub fn offered(&self) -> FeatureLevel {
         FeatureLevel::common(self.0.read().expect("no holder of this lock panics").feature_level)
     }
 
-    /// Says from now on which format the data directory has.
+    /// Advertises the data directory's format.
     pub fn tell_format(&self, format: u32) {
         self.0.write().expect("no holder of this lock panics").data_dir_format = format;
     }
 
-    /// Says from now on where the node serves Bolt.
+    /// Advertises the node's Bolt address.
     pub fn serve_bolt(&self, address: String) {
         self.0.write().expect("no holder of this lock panics").bolt_address = address;
     }
@@ -95,33 +95,32 @@ impl LocalHello {
         self.0.read().expect("no holder of this lock panics").address == address
     }
 
-    /// What others sign to prove to this node who they are.
+    /// The challenge that other nodes sign to authenticate to this one.
     pub fn challenge(&self) -> Challenge {
         Challenge::of(&self.0.read().expect("no holder of this lock panics"))
     }
 
-    /// The introduction as it is now.
     pub(crate) fn current(&self) -> v1::Hello {
         self.0.read().expect("no holder of this lock panics").clone()
     }
 
-    /// What a member needs to be recognised by, and no more.
+    /// The hello with only the fields that identify a member.
     pub(super) fn brief(&self) -> v1::Hello {
         v1::Hello { peers: Vec::new(), genesis: Vec::new(), ..self.current() }
     }
 
-    /// The same with the proof for the node that has introduced itself.
+    /// The brief hello with a proof for the sender of `other`.
     pub(super) fn answering(&self, other: &v1::Hello) -> v1::Hello {
         v1::Hello { proof: self.key().sign(&Challenge::of(other).0), ..self.brief() }
     }
 
-    /// The same for a call to a member's address, which asks for its challenge.
+    /// The brief hello for dialling a member, which requests its challenge.
     pub(super) fn dialling(&self, member: &PeerRecord) -> v1::Hello {
         v1::Hello { dialled_node_id: member.node_id.0.clone(), ..self.brief() }
     }
 }
 
-fn tell_membership(hello: &mut v1::Hello, identity: &Identity) {
+fn set_membership(hello: &mut v1::Hello, identity: &Identity) {
     let Some(membership) = identity.membership() else { return };
     let genesis = &membership.genesis;
     hello.cluster_id = membership.cluster_id.to_string();
@@ -139,24 +138,23 @@ fn member_to_wire(member: &GenesisMember) -> v1::GenesisMember {
     }
 }
 
-/// What another node says of itself.
+/// Another node's parsed hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerHello {
-    /// Its name.
     pub(crate) node_id: NodeId,
-    /// Where others reach it.
+    /// Its advertised address.
     pub address: String,
-    /// Its data directory.
+    /// Identifies its data directory.
     pub incarnation: Incarnation,
-    /// Where it was told to begin a cluster, sorted.
+    /// Its bootstrap addresses, sorted.
     pub(crate) addresses: Vec<String>,
-    /// How many partitions it was told, or its cluster has.
+    /// Its configured partition count, or its cluster's.
     pub(crate) partition_count: u32,
-    /// The replication factor it was told, or its cluster has.
+    /// Its configured replication factor, or its cluster's.
     pub(crate) replication_factor: u32,
-    /// The highest feature level that both it and this node can do.
+    /// The highest feature level that both it and this node support.
     pub level: FeatureLevel,
-    /// The format of its data directory, as far as it says so.
+    /// The format that it advertises for its data directory.
     pub data_dir_format: u32,
     /// The key of its data directory. Programs below feature level 11 have none.
     pub public_key: Option<PublicKey>,
@@ -168,15 +166,14 @@ pub struct PeerHello {
 /// The cluster another node belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerCluster {
-    /// The cluster.
     pub(crate) cluster_id: ClusterId,
-    /// The node's number in it.
+    /// The node's id in the cluster.
     pub(crate) peer: PeerId,
-    /// What it began as; checked against the cluster's id.
+    /// The cluster's initial configuration, checked against the cluster's id.
     pub(crate) genesis: Genesis,
 }
 
-/// Why an introduction is not understood.
+/// Why a hello is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum HelloError {
     /// The other node speaks another version.
@@ -202,11 +199,10 @@ impl PeerHello {
         self.node_id == *node && self.cluster.is_none()
     }
 
-    /// Checks an introduction. The version is looked at first: nothing else need be as expected
-    /// where it differs.
+    /// Validates a hello. The version is checked first, because no other field is reliable if it differs.
     ///
     /// # Errors
-    /// Where it is not understood.
+    /// If the hello is invalid.
     pub(crate) fn parse(hello: v1::Hello) -> Result<Self, HelloError> {
         if hello.protocol_version != PROTOCOL_VERSION {
             return Err(HelloError::Version { theirs: hello.protocol_version });
@@ -272,45 +268,43 @@ fn incarnation(bytes: &Bytes) -> Result<Incarnation, HelloError> {
 /// A member of the cluster, as the meta group knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerRecord {
-    /// Its number.
     pub(crate) peer: PeerId,
-    /// Its name.
     pub(crate) node_id: NodeId,
-    /// Where it is reached, `HOST:PORT`.
+    /// `HOST:PORT`.
     pub(crate) address: String,
-    /// Its data directory.
+    /// Identifies its data directory.
     pub(crate) incarnation: Incarnation,
 }
 
-/// What a peer number stands for, as far as this node knows.
+/// What this node knows about a peer id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Known<'a> {
-    /// A member that counts.
+    /// An active member.
     Member(&'a PeerRecord),
-    /// A data directory that does not count any more.
+    /// A data directory that was replaced or removed.
     Gone(Gone),
-    /// Nothing yet: a number that was given out since this node last heard of the meta group.
+    /// An id that was assigned after this node's last meta state.
     Nothing,
 }
 
-/// A data directory that was a member's.
+/// The data directory of a former member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gone {
     pub(crate) incarnation: Incarnation,
     pub(crate) reason: GoneReason,
 }
 
-/// Why a data directory does not count any more.
+/// Why a data directory is no longer a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GoneReason {
-    /// A newer one of its node replaced it.
+    /// A newer directory of the same node replaced it.
     Replaced,
     /// Its node left the cluster.
     Removed,
 }
 
 impl GoneReason {
-    /// Why a data directory of this status does not count; `None` for one that does.
+    /// `None` for an active member.
     pub const fn of(status: MemberStatus) -> Option<Self> {
         match status {
             MemberStatus::Active => None,
@@ -319,7 +313,7 @@ impl GoneReason {
         }
     }
 
-    /// The reason that an error of another node gives.
+    /// The reason that another node's error code indicates.
     pub(crate) const fn of_code(code: ErrorCode) -> Option<Self> {
         match code {
             ErrorCode::Superseded => Some(Self::Replaced),
@@ -328,7 +322,7 @@ impl GoneReason {
         }
     }
 
-    /// What a node is told that runs with such a directory.
+    /// The error for a node that runs on such a directory.
     pub fn error(self, node: &NodeId, says: &str) -> ClusterError {
         let (code, what) = match self {
             Self::Replaced => (
@@ -341,12 +335,10 @@ impl GoneReason {
     }
 }
 
-/// Why a node is not talked to. Nothing changed; it may try again.
+/// Why a node's handshake is refused. Nothing changed, and it may retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HelloRefusal {
-    /// Which error.
     pub(crate) code: ErrorCode,
-    /// What is wrong with whom.
     pub(crate) what: String,
 }
 
@@ -355,7 +347,7 @@ impl HelloRefusal {
         Self { code, what: what.into() }
     }
 
-    /// The status a refused call is answered with.
+    /// The gRPC status for the refused call.
     pub(crate) fn status(&self) -> Status {
         let error = ClusterError::from(self.clone());
         let mut status = Status::new(Code::from(self.code.grpc_code() as i32), error.to_string());
@@ -378,17 +370,17 @@ impl fmt::Display for HelloRefusal {
     }
 }
 
-/// Who is on the other end of a stream: the member that `hello` says it is, and nobody else.
+/// Identifies the other end of a stream: it must match the member that `hello` names.
 ///
 /// # Errors
-/// Why it is refused.
+/// The reason for the refusal.
 pub(crate) fn recognise<'a>(
     hello: &v1::Hello,
     cluster_id: ClusterId,
     level: FeatureLevel,
     known: impl FnOnce(PeerId) -> Known<'a>,
 ) -> Result<&'a PeerRecord, HelloRefusal> {
-    let named = format!("node {} at {}", shown(&hello.node_id), shown(&hello.address));
+    let named = format!("node {} at {}", sanitize(&hello.node_id), sanitize(&hello.address));
     let refuse = |error: HelloError| HelloRefusal::new(error.code(), format!("{named} is refused: {error}"));
     if hello.protocol_version != PROTOCOL_VERSION {
         return Err(refuse(HelloError::Version { theirs: hello.protocol_version }));
@@ -398,7 +390,7 @@ pub(crate) fn recognise<'a>(
         return Err(HelloRefusal::new(ErrorCode::Unavailable, format!("{named} is in no cluster yet")));
     }
     if ClusterId::from_hex(&hello.cluster_id) != Some(cluster_id) {
-        let theirs = shown(&hello.cluster_id);
+        let theirs = sanitize(&hello.cluster_id);
         let what = format!("{named} is in cluster {theirs}, this node in {cluster_id}");
         return Err(HelloRefusal::new(ErrorCode::PeerOfOtherCluster, what));
     }
@@ -435,8 +427,8 @@ pub(crate) fn recognise<'a>(
     Ok(record)
 }
 
-/// A text that a remote chose, fit for a line of a log.
-fn shown(text: &str) -> String {
+/// Truncates and sanitizes remote text for a log line.
+fn sanitize(text: &str) -> String {
     text.chars().take(100).map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 

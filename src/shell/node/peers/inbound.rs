@@ -1,4 +1,4 @@
-//! What other nodes send: the peer service, and the reading half of every stream.
+//! The peer service, and the receiving half of every stream.
 
 use std::{
     collections::BTreeMap,
@@ -35,10 +35,10 @@ use super::{
 };
 use crate::handle::Command;
 
-/// How long a node may take to introduce itself.
+/// The timeout of a handshake.
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The peer service. Answers introductions from the start; streams once the node is in a cluster.
+/// The peer service. It serves handshakes from the start, and streams once the node is in a cluster.
 #[derive(Clone, Debug)]
 pub struct PeerServer {
     hello: LocalHello,
@@ -47,12 +47,11 @@ pub struct PeerServer {
 }
 
 impl PeerServer {
-    /// A server that introduces itself and refuses streams.
     pub fn new(hello: LocalHello) -> Self {
         Self { hello, peers: Arc::default(), claims: watch::Sender::default() }
     }
 
-    /// Who holds this node for a member of another cluster.
+    /// The members of other clusters that claim this node.
     pub fn claims(&self) -> Claims {
         self.claims.subscribe()
     }
@@ -83,10 +82,10 @@ impl PeerService for PeerServer {
     type PeerStreamStream = Pin<Box<dyn Stream<Item = Result<v1::PeerFrame, Status>> + Send>>;
     type SnapshotStreamStream = ReceiverStream<Result<v1::RaftMessage, Status>>;
 
-    /// Anybody is answered but a data directory that was replaced.
+    /// Responds to any caller, except a data directory that was replaced or removed.
     async fn handshake(&self, request: Request<v1::Hello>) -> Result<Response<v1::Hello>, Status> {
         if let Some(peers) = self.peers.get()
-            && let Err(refusal) = peers.listen_to(request.get_ref())
+            && let Err(refusal) = peers.on_handshake(request.get_ref())
         {
             return Err(refusal.status());
         }
@@ -111,7 +110,7 @@ impl PeerService for PeerServer {
         let member = peers.admit(&hello).map_err(|refusal| refusal.status())?;
         let queue = Arc::clone(&member.queue);
         let connection = queue.begin();
-        // Lost only to a newer connection of the same peer; then this one's frames end at once.
+        // This fails only if a newer connection of the same peer has taken over. This one's frames then end at once.
         let _ = queue.establish(connection);
         let frames = FrameStream::new(Arc::clone(&queue), connection, self.hello.answering(&hello));
         let peer = member.record.peer;
@@ -129,7 +128,7 @@ impl PeerService for PeerServer {
         let member = peers.admit(&hello).map_err(|refusal| refusal.status())?;
         let peer = member.record.peer;
         let inbound = request.into_inner();
-        // Nothing is said on the way back; the channel closes when reading is over.
+        // Nothing is sent back. The channel closes when reading ends.
         let (open, answers) = mpsc::channel(1);
         let sender_gone = member.dropped();
         kotoba_runtime::spawn(async move {
@@ -152,7 +151,7 @@ pub(super) fn hello_of(metadata: &MetadataMap) -> Result<v1::Hello, Status> {
     v1::Hello::decode(bytes).map_err(|_| malformed())
 }
 
-/// Hands on what arrives until the connection ends; then tells the driver, at once.
+/// Dispatches incoming frames until the connection ends, and then notifies the driver at once.
 pub(super) async fn receive(
     peers: &Peers,
     peer: PeerId,
@@ -161,7 +160,7 @@ pub(super) async fn receive(
     inbound: &mut Streaming<v1::PeerFrame>,
 ) {
     while let Ok(Some(frame)) = inbound.message().await {
-        if !queue.is_current(connection) || !hand_on(peers, peer, queue, connection, frame).await {
+        if !queue.is_current(connection) || !dispatch_frame(peers, peer, queue, connection, frame).await {
             break;
         }
     }
@@ -172,8 +171,8 @@ pub(super) async fn receive(
     }
 }
 
-/// Returns whether there is still somebody to hand frames to.
-async fn hand_on(
+/// Returns false if the driver has stopped.
+async fn dispatch_frame(
     peers: &Peers,
     peer: PeerId,
     queue: &Arc<PeerQueue>,

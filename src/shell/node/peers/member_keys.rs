@@ -1,8 +1,8 @@
 //! Authenticates members by their [keys](crate::data_dir::node_key), which a register of the meta group lists.
 //!
 //! A cluster without users is open to everybody, so proofs are required only once there are users. A joining node's key is registered
-//! before the node is admitted, so whoever knows a member knows its key. The founders' keys, and those of a cluster that is upgraded,
-//! are collected when the feature level has risen.
+//! before the node is admitted, so a node that knows a member knows its key. The founders' keys, and those of an upgraded cluster, are
+//! collected when the feature level has risen.
 
 use std::{
     collections::BTreeMap,
@@ -54,13 +54,13 @@ impl Authenticator {
         Self { registers, accepted: Mutex::default() }
     }
 
-    /// Whether members must prove who they are.
+    /// Whether members must authenticate.
     pub fn is_enforcing(&self) -> bool {
         !self.registers.borrow().get(Register::Users).is_empty()
     }
 
     /// # Errors
-    /// If the sender must prove that it is this data directory, and has not.
+    /// If authentication is required, and the proof is not this data directory's.
     pub fn verify(&self, sender: Incarnation, audience: &[u8], proof: &[u8]) -> Result<(), ClusterError> {
         if !self.is_enforcing() {
             return Ok(());
@@ -100,7 +100,7 @@ impl Prover for Peers {
     }
 }
 
-/// That of a cluster without users.
+/// The authenticator of a cluster without users.
 #[cfg(test)]
 impl Default for Authenticator {
     fn default() -> Self {

@@ -1,10 +1,9 @@
-//! Talking to the other nodes.
+//! The peer transport: multiplexed gRPC streams between nodes.
 //!
-//! Two nodes share one long-lived bidirectional stream for everything but bulk: the one with the
-//! smaller number dials, both send. Each side's first frame introduces it; a node that is not who
-//! the meta group knows under its number is refused, with the reason, before anything it says is
-//! looked at. Snapshots travel on connections of their own (`bulk`), so that they never delay a
-//! heartbeat. Where the direct path is broken, connections are tunnelled through a third node (`relay`).
+//! Two nodes share one long-lived bidirectional stream for everything but snapshots. The node with the lower id dials, and both send. Each
+//! side's first frame is its hello. A node that does not match the meta group's record for its id is refused, with the reason, before any
+//! of its messages is processed. Snapshots use dedicated connections (`bulk`), so that they never delay a heartbeat. If the direct path is
+//! broken, connections are tunnelled through a third node (`relay`).
 //!
 //! ```text
 //! driver, router ─────── send, forward ──▶ PeerQueue ── FrameStream ──▶ transport
@@ -12,9 +11,8 @@
 //! router ◀─────── ForwardHandler, CallHandler ──┘
 //! ```
 //!
-//! Sending never waits: what finds no room or no connection is dropped and counted, which Raft
-//! tolerates, or answered as not sent. Receiving waits for the driver, so that a slow node slows
-//! only the streams into it.
+//! Sending never blocks. Without a connection or queue space, a Raft message is dropped and counted, which Raft tolerates, and a forward
+//! fails as not sent. Receiving waits for the driver, so a slow node slows only its inbound streams.
 
 mod bulk;
 mod calls;
@@ -77,7 +75,7 @@ pub(crate) use probe::Prober;
 
 use self::{
     bulk::BulkSender,
-    gossip::Gossiping,
+    gossip::GossipState,
     hello::Known,
     pacer::Pacer,
     queue::{PeerQueue, Pushed},
@@ -88,28 +86,23 @@ use super::{
     handle::{Command, metrics::Metrics},
 };
 
-/// What a node needs to talk to others.
 pub(crate) struct PeersConfig {
-    /// This node's number.
+    /// This node's id.
     pub(crate) own: PeerId,
-    /// The cluster.
     pub(crate) cluster_id: ClusterId,
-    /// How this node introduces itself.
     pub(crate) hello: LocalHello,
-    /// Certificates, where connections are encrypted.
+    /// Certificates, if connections are encrypted.
     pub(crate) tls: Option<Tls>,
     /// Adds the cluster secret to calls.
     pub(crate) signature: kotoba_rpc::net::credentials::Signature,
     /// Checks the other members' proofs.
     pub(crate) authenticator: Authenticator,
-    /// Time-outs.
     pub(crate) network: NetworkTuning,
-    /// Where frames go.
+    /// The driver's queue, which receives the frames.
     pub(crate) commands: mpsc::Sender<Command>,
-    /// Where it is noted how long others take to answer.
+    /// Records round-trip times.
     pub(crate) metrics: Metrics,
-    /// Other addresses at which members may be: where they do not answer at the one they are known
-    /// by, they may have moved, all at the same time.
+    /// Further addresses to try when a member does not respond at its known one: all members may have moved at the same time.
     pub(crate) listed: Vec<String>,
 }
 
@@ -123,14 +116,14 @@ struct Inner {
     members: RwLock<Members>,
     handler: OnceLock<Arc<dyn ForwardHandler>>,
     call_handler: OnceLock<Arc<dyn CallHandler>>,
-    gossiping: OnceLock<Mutex<Gossiping>>,
+    gossip_state: OnceLock<Mutex<GossipState>>,
     counters: Counters,
     refusals: Mutex<Refusals>,
-    /// For the snapshots to all of them.
+    /// Limits the rate of snapshots to all peers together.
     pacer: Pacer,
-    /// What ends this node: another one says that it does not count any more.
+    /// The fatal error once a peer reports that this node is no longer a member.
     ousted: watch::Sender<Option<ClusterError>>,
-    /// Where connections live: who sends need not be there.
+    /// The runtime of the connections. Senders may be outside it.
     runtime: Handle,
     /// A permit for each connection that this node relays.
     tunnels: Arc<Semaphore>,
@@ -144,7 +137,7 @@ struct Members {
     level: FeatureLevel,
     by_peer: BTreeMap<PeerId, Arc<Member>>,
     gone: BTreeMap<PeerId, Gone>,
-    /// Where the members that have left since this node started served Bolt.
+    /// The Bolt addresses of the members that have left since this node started.
     former_bolt: BTreeMap<PeerId, String>,
 }
 
@@ -163,15 +156,15 @@ struct Member {
     record: PeerRecord,
     queue: Arc<PeerQueue>,
     bulk: BulkSender,
-    /// Dials it, where that is this node's part.
+    /// The task that dials the member, if that is this node's role.
     dialer: OnceLock<JoinHandle<()>>,
-    /// Where it said it is, if that is not where it is known to be.
-    heard_at: Mutex<Option<String>>,
-    /// It said that it leads only where nobody else can.
+    /// The address that it reported, if that differs from the registered one.
+    reported_address: Mutex<Option<String>>,
+    /// It has advertised that it leads only if no other node can.
     has_election_delay: AtomicBool,
-    /// The feature level that it said it can do.
+    /// Its advertised feature level.
     level: AtomicU32,
-    /// Where it said that it serves Bolt; empty where it does not.
+    /// Its advertised Bolt address; empty if it has none.
     bolt: Mutex<String>,
     /// The address that it gave on its latest stream, and this node's proof for it.
     proof: Mutex<(String, Bytes)>,
@@ -196,20 +189,17 @@ impl Drop for Member {
     }
 }
 
-/// What the streams counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct PeerCounters {
-    /// Messages that found no connection or no room. Raft repeats what still matters.
+    /// Messages dropped for lack of a connection or queue space. Raft retransmits what still matters.
     pub messages_dropped: u64,
-    /// Messages that arrived and were not well formed.
     pub(crate) messages_malformed: u64,
-    /// Messages of replicas that arrived in frames, heartbeats and their answers included.
+    /// Raft messages received in frames, including heartbeats and their replies.
     pub messages_received: u64,
-    /// Frames that arrived.
     pub frames_received: u64,
-    /// Connections that came about.
+    /// Connections established.
     pub(crate) connections: u64,
-    /// Introductions that were refused, by either side.
+    /// Handshakes refused by either side.
     pub(crate) refusals: u64,
 }
 
@@ -234,8 +224,7 @@ impl fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// Knows nobody yet: see [`Peers::set_members`]. To be called from within a runtime, in which
-    /// all connections are kept from then on.
+    /// Starts without members: see [`Peers::set_members`]. Must be called within a runtime, which then runs all connections.
     pub(crate) fn new(config: PeersConfig) -> Self {
         Self(Arc::new(Inner {
             pacer: Pacer::new(config.network.snapshot_bytes_per_second),
@@ -244,7 +233,7 @@ impl Peers {
             members: RwLock::default(),
             handler: OnceLock::new(),
             call_handler: OnceLock::new(),
-            gossiping: OnceLock::new(),
+            gossip_state: OnceLock::new(),
             counters: Counters::default(),
             refusals: Mutex::default(),
             ousted: watch::Sender::new(None),
@@ -254,15 +243,13 @@ impl Peers {
         }))
     }
 
-    /// Who takes what others forward. Until it is set, forwards are answered as unavailable; a
-    /// second handler is ignored.
+    /// Sets the handler of forwarded writes. Until then they fail as unavailable. A second handler is ignored.
     pub(crate) fn set_forward_handler(&self, handler: Arc<dyn ForwardHandler>) {
         let _ = self.0.handler.set(handler);
     }
 
-    /// The other members, from the meta group's state; to be called whenever that changes. Streams
-    /// to members that are as before go on, others end. From then on nobody below the cluster's feature level is
-    /// talked to.
+    /// Updates the members, and must be called whenever the meta state changes. Streams to unchanged members stay open, and the others are
+    /// closed. From then on, nodes below the cluster's feature level are refused.
     pub(crate) fn set_members_of(&self, state: &MetaState, level: FeatureLevel) {
         self.0.members.write().expect("no holder of this lock panics").level = level;
         let record = |(peer, member): (PeerId, &kotoba_placement::Member)| PeerRecord {
@@ -278,7 +265,7 @@ impl Peers {
         self.set_members(state.active().map(record), gone.insert_all());
     }
 
-    /// The other members; this node itself is left out. And the data directories that do not count any more.
+    /// Sets the active members, skipping this node, and the data directories of former members.
     fn set_members(&self, records: impl IntoIterator<Item = PeerRecord>, gone: BTreeMap<PeerId, Gone>) {
         let mut members = self.0.members.write().expect("no holder of this lock panics");
         if members.closed {
@@ -296,35 +283,34 @@ impl Peers {
         let bolt = |member: &Member| member.bolt.lock().expect("no holder of this lock panics").clone();
         members.former_bolt.extend(before.iter().map(|(peer, member)| (*peer, bolt(member))));
         drop(members);
-        // Those that are left end here, outside the lock, because their forwards are answered.
+        // Close the remaining streams outside the lock, because that completes their forwards.
         for gone in before.into_values() {
             gone.queue.close_current();
         }
     }
 
-    /// Queues a message without payload, or an append. Dropped and counted where there is no
-    /// connection or no room.
+    /// Queues a message without payload, or an append. It is dropped and counted if there is no connection or queue space.
     pub(crate) fn send(&self, peer: PeerId, message: v1::RaftMessage) {
         let pushed = self.member_of(peer).map_or(Pushed::NotConnected, |member| member.queue.push(message));
         self.note(pushed, 1);
     }
 
-    /// Queues a pulse: heartbeats and the answers to them.
+    /// Queues a pulse: heartbeats and their replies.
     pub(crate) fn send_pulse(
         &self,
         peer: PeerId,
-        life: BootEpoch,
+        boot: BootEpoch,
         heartbeats: Vec<v1::Heartbeat>,
         replies: Vec<v1::HeartbeatReply>,
     ) {
         let messages = (heartbeats.len() + replies.len()) as u64;
         let pushed = self
             .member_of(peer)
-            .map_or(Pushed::NotConnected, |member| member.queue.push_pulse(life, heartbeats, replies));
+            .map_or(Pushed::NotConnected, |member| member.queue.push_pulse(boot, heartbeats, replies));
         self.note(pushed, messages);
     }
 
-    /// Queues members of groups, for the node that leads the meta group.
+    /// Queues membership reports for the meta group's leader.
     pub(crate) fn send_members(&self, peer: PeerId, reports: Vec<v1::GroupMembers>) {
         let messages = reports.len() as u64;
         let pushed =
@@ -332,16 +318,15 @@ impl Peers {
         self.note(pushed, messages);
     }
 
-    /// Queues a chunk of a snapshot, on a connection of its own that is made when needed. Dropped
-    /// and counted where there is no room; what waits when that connection breaks is lost.
+    /// Queues a snapshot chunk on a dedicated connection, which is opened on demand. It is dropped and counted if the queue is full, and
+    /// lost if the connection breaks.
     pub(crate) fn send_bulk(&self, peer: PeerId, message: v1::RaftMessage) {
         let pushed =
             self.member_of(peer).map_or(Pushed::NotConnected, |member| member.bulk.send(self, peer, message));
         self.note(pushed, 1);
     }
 
-    /// Sends a client's write to the node that leads its partition; answered through `responder`, in
-    /// every case. Waits for nothing.
+    /// Sends a client's write to its partition's leader without blocking. `responder` always gets a result.
     pub fn forward_with(&self, peer: PeerId, partition: u32, command: Bytes, responder: ForwardResponder) {
         match self.member_of(peer) {
             Some(member) => member.queue.push_forward(partition, command, responder),
@@ -359,12 +344,12 @@ impl Peers {
         }
     }
 
-    /// Sets what later reports say of this node's disk.
+    /// Sets the disk capacity for later health reports.
     pub(crate) fn report_capacity(&self, capacity: Capacity) {
         *self.0.capacity.lock().expect("no holder of this lock panics") = Some(capacity);
     }
 
-    /// What the connected peers have reported of their disks.
+    /// The disk capacities that the connected peers have reported.
     pub(crate) fn capacities(&self) -> BTreeMap<PeerId, Capacity> {
         let members = self.0.members.read().expect("no holder of this lock panics");
         members.by_peer.iter().filter_map(|(peer, member)| Some((*peer, member.queue.capacity()?))).collect()
@@ -391,14 +376,13 @@ impl Peers {
         self.0.members.read().expect("no holder of this lock panics").closed
     }
 
-    /// The peers there is a stream to, in ascending order.
+    /// The connected peers, in ascending order.
     pub fn connected(&self) -> Vec<PeerId> {
         let members = self.0.members.read().expect("no holder of this lock panics");
         let connected = members.by_peer.iter().filter(|(_, member)| member.queue.is_connected());
         connected.map(|(&peer, _)| peer).collect()
     }
 
-    /// What was counted so far.
     pub fn counters(&self) -> PeerCounters {
         let Counters {
             messages_dropped,
@@ -419,8 +403,7 @@ impl Peers {
         }
     }
 
-    /// Ends all streams for good. Has to come before a graceful stop of the server, which waits
-    /// for calls under way, and a stream is one.
+    /// Closes all streams permanently. Must precede a graceful server shutdown, which waits for calls in progress, including streams.
     pub fn close(&self) {
         let mut members = self.0.members.write().expect("no holder of this lock panics");
         members.closed = true;
@@ -442,7 +425,7 @@ impl Peers {
             queue: Arc::default(),
             bulk: BulkSender::default(),
             dialer: OnceLock::new(),
-            heard_at: Mutex::default(),
+            reported_address: Mutex::default(),
             has_election_delay: AtomicBool::default(),
             level: AtomicU32::default(),
             bolt: Mutex::default(),
@@ -472,7 +455,7 @@ impl Peers {
         self.member_of(peer).map(|member| member.record.address.clone())
     }
 
-    /// The tunnel to the member at an address, where it has one.
+    /// The tunnel to the member at an address, if it has one.
     fn tunnel_at(&self, address: &str) -> Option<Arc<dyn Tunnel>> {
         let members = self.0.members.read().expect("no holder of this lock panics");
         let peer = members.by_peer.values().find(|member| member.record.address == address)?.record.peer;
@@ -480,7 +463,7 @@ impl Peers {
         self.tunnel_to(peer)
     }
 
-    /// The member whose name, number and directory an introduction has. It need not prove that.
+    /// The member that matches a hello's name, id and directory, without authentication.
     fn identify(&self, hello: &v1::Hello) -> Result<PeerRecord, HelloRefusal> {
         let members = self.0.members.read().expect("no holder of this lock panics");
         let record =
@@ -488,7 +471,7 @@ impl Peers {
         record.cloned().inspect_err(|_| count(&self.0.counters.refusals, 1))
     }
 
-    /// The member that the introduction of a stream is of.
+    /// Identifies and authenticates the member behind a stream's hello.
     fn recognise(&self, hello: &v1::Hello) -> Result<Arc<Member>, HelloRefusal> {
         let members = self.0.members.read().expect("no holder of this lock panics");
         let recognised =
@@ -519,7 +502,7 @@ impl Peers {
     /// Checks the proof that a member has addressed to this node.
     ///
     /// # Errors
-    /// If one is required, and this is none.
+    /// If a proof is required, and this one is invalid.
     pub fn verify_member(&self, sender: Incarnation, proof: &[u8]) -> Result<(), ClusterError> {
         self.authenticator().verify(sender, &self.challenge().0, proof)
     }
@@ -544,11 +527,11 @@ impl Peers {
         self.0.config.hello.key().public()
     }
 
-    /// The member that dialled this node. Who is refused is told so, and so is the operator.
+    /// Authenticates a member that has dialled this node. A refusal is returned to the caller and logged.
     fn admit(&self, hello: &v1::Hello) -> Result<Arc<Member>, HelloRefusal> {
         self.recognise(hello).inspect_err(|refusal| {
             let mut refusals = self.0.refusals.lock().expect("no holder of this lock panics");
-            if refusals.is_news(refusal, Instant::now()) {
+            if refusals.should_log(refusal, Instant::now()) {
                 let error = ClusterError::from(refusal.clone());
                 tracing::warn!("a node that dialled is refused: {}", error.report());
             } else {
@@ -557,17 +540,16 @@ impl Peers {
         })
     }
 
-    /// Listens to a node that introduces itself without a stream: a member may say that it moved.
+    /// Handles a hello outside a stream, with which a member may report a new address.
     ///
     /// # Errors
-    /// Where it is a data directory that does not count any more, which has to learn of it. Anybody else may
-    /// ask.
-    fn listen_to(&self, hello: &v1::Hello) -> Result<(), HelloRefusal> {
+    /// If the sender's data directory was replaced or removed, which it has to learn. Any other caller is accepted.
+    fn on_handshake(&self, hello: &v1::Hello) -> Result<(), HelloRefusal> {
         let members = self.0.members.read().expect("no holder of this lock panics");
         match hello::recognise(hello, self.0.config.cluster_id, members.level, |peer| members.known(peer)) {
             Ok(record) if record.address != hello.address && hello.address.len() <= ADDRESS_BYTES_MAX => {
-                let heard_at = &members.by_peer[&record.peer].heard_at;
-                *heard_at.lock().expect("no holder of this lock panics") = Some(hello.address.clone());
+                let reported_address = &members.by_peer[&record.peer].reported_address;
+                *reported_address.lock().expect("no holder of this lock panics") = Some(hello.address.clone());
                 Ok(())
             }
             Err(refusal) if GoneReason::of_code(refusal.code).is_some() => Err(refusal),
@@ -575,24 +557,22 @@ impl Peers {
         }
     }
 
-    /// Where else a member may be: where it said it is, and the addresses this node was told of that
-    /// are no member's.
+    /// Other addresses to try for a member: the one that it reported, and the configured ones that belong to no member.
     fn other_addresses(&self, peer: PeerId) -> Vec<String> {
         let members = self.0.members.read().expect("no holder of this lock panics");
-        let heard_at = members
+        let reported_address = members
             .by_peer
             .get(&peer)
-            .and_then(|member| member.heard_at.lock().expect("no holder of this lock panics").clone());
+            .and_then(|member| member.reported_address.lock().expect("no holder of this lock panics").clone());
         let taken = |address: &str| members.by_peer.values().any(|member| member.record.address == address);
         let listed = self.0.config.listed.iter().filter(|address| !taken(address)).cloned();
-        heard_at.into_iter().chain(listed).collect()
+        reported_address.into_iter().chain(listed).collect()
     }
 
-    /// Why this node does not count any more, once another one says so: its data directory was
-    /// replaced, or it left the cluster. A node that is stopped first never learns it.
+    /// Waits until a peer reports that this node's data directory was replaced or removed. Never resolves if the node stops first.
     pub async fn ousted(&self) -> ClusterError {
         let mut ousted = self.0.ousted.subscribe();
-        match ousted.wait_for(Option::is_some).await.map(|told| told.clone()) {
+        match ousted.wait_for(Option::is_some).await.map(|error| error.clone()) {
             Ok(Some(error)) => error,
             Ok(None) | Err(_) => std::future::pending().await,
         }
@@ -604,11 +584,10 @@ impl Peers {
         self.0.ousted.send_replace(Some(error));
     }
 
-    /// Who answers at an address, whichever node that is; `None` where nobody does that is
-    /// understood.
+    /// The hello of whichever node is at an address, or `None` without a valid response.
     pub async fn who_answers(&self, address: &str) -> Option<PeerHello> {
-        let patience = self.0.config.network.connect_timeout * 2;
-        let hello = timeout(patience, outbound::introduce(self, address, None)).await.ok()?.ok()?;
+        let limit = self.0.config.network.connect_timeout * 2;
+        let hello = timeout(limit, outbound::handshake(self, address, None)).await.ok()?.ok()?;
         PeerHello::parse(hello).ok()
     }
 
@@ -617,12 +596,12 @@ impl Peers {
         self.member_of(peer).is_some_and(|member| member.queue.is_connected())
     }
 
-    /// Whether a peer said that it leads only where nobody else can.
+    /// Whether a peer has advertised that it leads only if no other node can.
     pub(crate) fn has_election_delay(&self, peer: PeerId) -> bool {
         self.member_of(peer).is_some_and(|member| member.has_election_delay.load(Ordering::Relaxed))
     }
 
-    /// Whether there is a stream to a peer that said that it can do this feature level.
+    /// Whether a peer is connected and supports this feature level.
     pub fn can_do(&self, peer: PeerId, level: FeatureLevel) -> bool {
         let can = |member: Arc<Member>| {
             member.queue.is_connected() && FeatureLevel::common(member.level.load(Ordering::Relaxed)) >= level
@@ -630,7 +609,7 @@ impl Peers {
         self.member_of(peer).is_some_and(can)
     }
 
-    /// Where a node serves Bolt, this one and those that have left included, as far as it has said so.
+    /// A node's advertised Bolt address. This includes the local node and former members.
     pub fn bolt_address(&self, peer: PeerId) -> Option<String> {
         let address = if peer == self.0.config.own {
             self.0.config.hello.current().bolt_address
@@ -644,7 +623,7 @@ impl Peers {
         Some(address).filter(|address| !address.is_empty())
     }
 
-    /// The highest feature level that this node says it can do.
+    /// The highest feature level that this node advertises.
     pub fn offered_level(&self) -> FeatureLevel {
         self.0.config.hello.offered()
     }

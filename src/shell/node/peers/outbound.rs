@@ -1,4 +1,4 @@
-//! Dialling a peer, again and again.
+//! Dials peers, and reconnects with exponential backoff.
 
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
@@ -33,29 +33,29 @@ use super::{
 };
 use crate::handle::Command;
 
-/// Metadata by which a snapshot stream or a tunnel introduces its node: an encoded `Hello`.
+/// The metadata key for the encoded `Hello` of a snapshot stream or a tunnel.
 pub(super) const HELLO_METADATA: &str = "kotoba-hello-bin";
 
-/// The pause after a refusal: the other side has to be changed, or has to learn of this one.
+/// The pause after a refusal: the other side must be reconfigured, or learn of this node.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// Attempts in a row that reach nobody before that is told.
+/// Consecutive failed attempts before a warning is logged.
 const ATTEMPTS_QUIET: u32 = 4;
 
-/// How an attempt ended.
+/// The result of a connection attempt.
 enum Attempt {
-    /// The connection served, and ended.
+    /// The connection was established, and has ended.
     Served,
-    /// Nobody answers there, for this reason.
-    NotReached(ClusterError),
-    /// One side does not accept the other, for this reason.
+    /// The peer is unreachable.
+    Unreachable(ClusterError),
+    /// One side has refused the other.
     Refused(ClusterError),
-    /// The other side says that this node's data directory does not count any more.
+    /// The peer reports that this node's data directory is no longer a member.
     Ousted(GoneReason),
 }
 
 impl Attempt {
-    /// The other side refused, or did not answer.
+    /// Classifies a failed call.
     fn of_status(record: &PeerRecord, status: &Status) -> Self {
         let code = status.metadata().get(ERROR_CODE_METADATA).and_then(|code| code.to_str().ok());
         match code.map(|code| ClusterError::from_wire(code, status.message())) {
@@ -76,14 +76,14 @@ impl Attempt {
         }
     }
 
-    /// A node that is only not ready yet will be soon; everything else takes somebody's doing.
+    /// A node that is not ready yet soon will be. Any other refusal needs an operator.
     fn of_refusal(error: ClusterError) -> Self {
-        if error.code() == ErrorCode::Unavailable { Self::NotReached(error) } else { Self::Refused(error) }
+        if error.code() == ErrorCode::Unavailable { Self::Unreachable(error) } else { Self::Refused(error) }
     }
 
     fn not_reached(record: &PeerRecord, why: &str) -> Self {
         let what = format!("node {} does not answer at {}: {why}", record.node_id, record.address);
-        Self::NotReached(ClusterError::new(ErrorCode::PeersDown, what))
+        Self::Unreachable(ClusterError::new(ErrorCode::PeersDown, what))
     }
 }
 
@@ -96,9 +96,9 @@ pub(super) async fn keep_connected(
 ) {
     let network = &peers.0.config.network;
     let mut backoff = Backoff::new(network.reconnect_backoff_min, network.reconnect_backoff_max);
-    let mut told = None;
-    let mut patience = 0;
-    // When the path changes, the stream serves until the next one is open: the peer must not take its end for a failure.
+    let mut last_warning = None;
+    let mut failed_attempts = 0;
+    // When the path changes, the old stream is served until the new one is open: the peer must not take its end for a failure.
     let mut former = None;
     loop {
         let opened = tokio::select! {
@@ -109,7 +109,7 @@ pub(super) async fn keep_connected(
         };
         let is_superseded = |former: &mut OpenStream<'_>| !queue.is_current(former.guard.connection);
         if former.take_if(is_superseded).is_some() && opened.is_err() {
-            // A driver that is gone needs no hint.
+            // The driver may have stopped.
             let _ = peers.0.config.commands.send(Command::PeerClosed(record.peer)).await;
         }
         let ended = match opened {
@@ -125,21 +125,21 @@ pub(super) async fn keep_connected(
         };
         let pause = match ended {
             Attempt::Served => {
-                (told, patience) = (None, 0);
+                (last_warning, failed_attempts) = (None, 0);
                 backoff.reset();
                 backoff.next()
             }
-            // Nodes that are started together find each other not ready at first.
-            Attempt::NotReached(reason) => {
-                patience += 1;
-                if patience > ATTEMPTS_QUIET {
-                    tell_once(&mut told, &record, reason);
+            // Nodes that start together are not ready for each other at first.
+            Attempt::Unreachable(reason) => {
+                failed_attempts += 1;
+                if failed_attempts > ATTEMPTS_QUIET {
+                    warn_once(&mut last_warning, &record, reason);
                 }
                 backoff.next()
             }
             Attempt::Refused(reason) => {
                 count(&peers.0.counters.refusals, 1);
-                tell_once(&mut told, &record, reason);
+                warn_once(&mut last_warning, &record, reason);
                 jittered(REFUSED_PAUSE)
             }
             Attempt::Ousted(reason) => {
@@ -156,28 +156,27 @@ pub(super) async fn keep_connected(
     }
 }
 
-/// Looks who answers at the address of a peer that should have dialled this node and has not: it
-/// may dial where this node was, or a newer data directory of this node, and a node of another
-/// cluster may be in its place.
+/// Polls the address of a peer that should have dialled this node and has not. It may be dialling this node's old address or a newer data
+/// directory of this node, or a node of another cluster may have taken its place.
 pub(super) async fn watch_address(peers: Peers, record: PeerRecord, queue: Arc<PeerQueue>) {
-    let mut told = None;
+    let mut last_warning = None;
     loop {
         // As often as a dialler retries: an emptied node listens for that long before it founds a cluster.
         sleep(jittered(peers.0.config.network.reconnect_backoff_max)).await;
         if queue.is_connected() {
-            told = None;
+            last_warning = None;
             continue;
         }
-        match look(&peers, &record).await {
-            Attempt::Served | Attempt::NotReached(_) => {}
-            Attempt::Refused(reason) => tell_once(&mut told, &record, reason),
+        match check_address(&peers, &record).await {
+            Attempt::Served | Attempt::Unreachable(_) => {}
+            Attempt::Refused(reason) => warn_once(&mut last_warning, &record, reason),
             Attempt::Ousted(reason) => peers.oust(reason, &record),
         }
     }
 }
 
-async fn look(peers: &Peers, record: &PeerRecord) -> Attempt {
-    match introduce(peers, &record.address, Some(record)).await {
+async fn check_address(peers: &Peers, record: &PeerRecord) -> Attempt {
+    match handshake(peers, &record.address, Some(record)).await {
         Ok(hello) => match peers.identify(&hello) {
             Ok(_) => Attempt::Served,
             Err(refusal) => Attempt::of_refusal(refusal.into()),
@@ -186,29 +185,28 @@ async fn look(peers: &Peers, record: &PeerRecord) -> Attempt {
     }
 }
 
-/// Asks who is at an address, where a member may be expected.
-pub(super) async fn introduce(
+/// Exchanges hellos with the node at an address, where a member may be expected.
+pub(super) async fn handshake(
     peers: &Peers,
     address: &str,
     expected: Option<&PeerRecord>,
 ) -> Result<v1::Hello, Status> {
     let own = &peers.0.config.hello;
     let hello = expected.map_or_else(|| own.brief(), |member| own.dialling(member));
-    let asked = async {
+    let request = async {
         let connected = connect(peers, address, peers.tunnel_at(address)).await;
         let mut client = connected.map_err(|error| Status::unavailable(error_chain(&error)))?;
         Ok(client.handshake(hello).await?.into_inner())
     };
     let late = |_| Status::deadline_exceeded("it does not introduce itself");
-    timeout(HELLO_TIMEOUT, asked).await.map_err(late)?
+    timeout(HELLO_TIMEOUT, request).await.map_err(late)?
 }
 
-/// Where a peer is that does not answer at the address it is known by: where it said it is, or at
-/// an address that this node was told of and that is no member's. So nodes that moved find each
-/// other before a meta group has a leader that could tell their new addresses.
+/// Finds a peer that does not respond at its registered address, by trying the one it reported and the configured ones that belong to no
+/// member. So moved nodes find each other before the meta group has a leader that could record their new addresses.
 async fn locate(peers: &Peers, record: &PeerRecord) -> Option<String> {
     for address in peers.other_addresses(record.peer) {
-        if let Ok(hello) = introduce(peers, &address, None).await
+        if let Ok(hello) = handshake(peers, &address, None).await
             && peers.identify(&hello).is_ok_and(|found| found == *record)
         {
             return Some(address);
@@ -217,17 +215,17 @@ async fn locate(peers: &Peers, record: &PeerRecord) -> Option<String> {
     None
 }
 
-/// One line for a reason, not one for every attempt.
-fn tell_once(told: &mut Option<ClusterError>, record: &PeerRecord, reason: ClusterError) {
-    if told.as_ref() != Some(&reason) {
+/// Logs a reason once, not at every attempt.
+fn warn_once(last_warning: &mut Option<ClusterError>, record: &PeerRecord, reason: ClusterError) {
+    if last_warning.as_ref() != Some(&reason) {
         tracing::warn!(node = %record.node_id, address = %record.address, "no stream: {}", reason.report());
-        *told = Some(reason);
+        *last_warning = Some(reason);
     }
 }
 
-/// A stream on which both sides have introduced themselves.
+/// A stream whose handshake is complete.
 struct OpenStream<'a> {
-    guard: Closing<'a>,
+    guard: ConnectionGuard<'a>,
     inbound: Streaming<v1::PeerFrame>,
     /// Keeps the outgoing half open after its last frame.
     _outbound: mpsc::Sender<v1::PeerFrame>,
@@ -239,7 +237,7 @@ impl OpenStream<'_> {
     }
 }
 
-/// Serves the stream on the path that is being left, where there is one.
+/// Serves the stream on the previous path, if there is one.
 async fn serve_former(peers: &Peers, record: &PeerRecord, former: Option<&mut OpenStream<'_>>) -> Infallible {
     if let Some(stream) = former {
         stream.serve(peers, record).await;
@@ -254,7 +252,7 @@ async fn open_anywhere<'a>(
     queue: &'a Arc<PeerQueue>,
 ) -> Result<OpenStream<'a>, Attempt> {
     let opened = open(peers, record, &record.address, queue).await;
-    if matches!(opened, Err(Attempt::NotReached(_)))
+    if matches!(opened, Err(Attempt::Unreachable(_)))
         && let Some(address) = locate(peers, record).await
     {
         return open(peers, record, &address, queue).await;
@@ -279,16 +277,16 @@ async fn open<'a>(
         Err(_) => return Err(Attempt::not_reached(record, "it does not introduce itself")),
     };
     check_secret(peers, record, &channel).await?;
-    let guard = Closing { queue, connection: queue.begin() };
+    let guard = ConnectionGuard { queue, connection: queue.begin() };
     let frames = FrameStream::new(Arc::clone(queue), guard.connection, own);
     let (_outbound, tail) = mpsc::channel(1);
-    let greeting = async {
+    let exchange = async {
         let mut inbound = client.peer_stream(frames.chain(ReceiverStream::new(tail))).await?.into_inner();
         let first = inbound.message().await?;
         Ok::<_, Status>((inbound, first))
     };
-    let (inbound, first) = match timeout(HELLO_TIMEOUT, greeting).await {
-        Ok(Ok(greeted)) => greeted,
+    let (inbound, first) = match timeout(HELLO_TIMEOUT, exchange).await {
+        Ok(Ok(opened)) => opened,
         Ok(Err(status)) => return Err(Attempt::of_status(record, &status)),
         Err(_) => return Err(Attempt::not_reached(record, "it does not introduce itself")),
     };
@@ -312,8 +310,8 @@ async fn open<'a>(
     Ok(OpenStream { guard, inbound, _outbound })
 }
 
-/// This node's introduction for a stream. Anybody may have said that a member has moved, and could repeat the challenge of its real
-/// address there. So only an address that the cluster or the operator has named may differ from the one that is signed.
+/// This node's hello for a stream. An attacker could claim that a member has moved, and replay the challenge of its real address there. So
+/// only an address that the cluster or the operator has named may differ from the one that is signed.
 fn answer(
     peers: &Peers,
     record: &PeerRecord,
@@ -327,14 +325,14 @@ fn answer(
     Err(Attempt::not_reached(record, "the node at its new address names another one"))
 }
 
-/// Refuses a peer that has no cluster secret, if this node requires one. Such a peer lets a call with a wrong secret in. One with
-/// another secret refuses the stream by itself.
+/// Refuses a peer that has no cluster secret, if this node requires one. Such a peer accepts a call with a wrong secret. One with another
+/// secret refuses the stream by itself.
 async fn check_secret(peers: &Peers, record: &PeerRecord, channel: &Channel) -> Result<(), Attempt> {
     let Some(wrong) = peers.0.config.signature.with_wrong_secret() else { return Ok(()) };
     let mut client = client_of(Signed::new(channel.clone(), wrong));
     match timeout(HELLO_TIMEOUT, client.peer_stream(tokio_stream::empty())).await {
         Ok(Err(status)) if errors::of_status(&status).code() == ErrorCode::ClusterSecret => Ok(()),
-        // What the stream's handler answers to a stream without frames.
+        // The handler's response to a stream without frames.
         Ok(Err(status)) if status.code() == tonic::Code::InvalidArgument => {
             let what = format!("node {} has no cluster secret, and is sent nothing", record.node_id);
             Err(Attempt::Refused(ClusterError::new(ErrorCode::ClusterSecret, what)))
@@ -346,8 +344,8 @@ async fn check_secret(peers: &Peers, record: &PeerRecord, channel: &Channel) -> 
     }
 }
 
-/// A request whose metadata introduces this node to a member.
-pub(super) fn introduced<M>(peers: &Peers, receiver: PeerId, message: M) -> Request<M> {
+/// A request whose metadata carries this node's hello for a member.
+pub(super) fn request_with_hello<M>(peers: &Peers, receiver: PeerId, message: M) -> Request<M> {
     let hello = v1::Hello { proof: peers.proof_for_member(receiver), ..peers.0.config.hello.brief() };
     let (mut request, hello) = (Request::new(message), hello.encode_to_vec());
     request.metadata_mut().insert_bin(HELLO_METADATA, MetadataValue::from_bytes(&hello));
@@ -390,19 +388,19 @@ fn client_of(channel: Signed) -> PeerServiceClient<Signed> {
         .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX)
 }
 
-/// Ends a connection however its attempt ends, being aborted included.
-struct Closing<'a> {
+/// Closes a connection however its attempt ends, including cancellation.
+struct ConnectionGuard<'a> {
     queue: &'a Arc<PeerQueue>,
     connection: ConnectionId,
 }
 
-impl Drop for Closing<'_> {
+impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
         self.queue.close(self.connection);
     }
 }
 
-/// Pauses that double, each shortened at random so that nodes do not dial in step.
+/// Exponential backoff with jitter, so that nodes do not dial in lockstep.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     min: Duration,
@@ -415,14 +413,12 @@ impl Backoff {
         Self { min, max, next: min }
     }
 
-    /// The next pause.
     pub(crate) fn next(&mut self) -> Duration {
         let pause = self.next;
         self.next = (pause * 2).min(self.max);
         jittered(pause)
     }
 
-    /// Begins with the shortest pause again.
     pub(crate) fn reset(&mut self) {
         self.next = self.min;
     }

@@ -1,15 +1,15 @@
-//! How much of the network snapshots may take: they can wait, clients cannot.
+//! Rate-limits snapshot transfers, so that they leave bandwidth for clients.
 
 use std::{sync::Mutex, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
-/// Lets through so many bytes a second, in the order in which they are asked for.
+/// Admits bytes at a fixed rate, first come, first served.
 #[derive(Debug)]
 pub(super) struct Pacer {
-    /// Zero: any number.
+    /// Zero means unlimited.
     bytes_per_second: u64,
-    /// When all that was let through has left at that speed.
+    /// When all admitted bytes will have been sent at that rate.
     free: Mutex<Option<Instant>>,
 }
 
@@ -18,7 +18,7 @@ impl Pacer {
         Self { bytes_per_second, free: Mutex::default() }
     }
 
-    /// Waits until `bytes` may leave.
+    /// Waits until `bytes` may be sent.
     pub(super) async fn pass(&self, bytes: u64) {
         let wait = self.wait(Instant::now(), bytes);
         if !wait.is_zero() {
@@ -26,7 +26,7 @@ impl Pacer {
         }
     }
 
-    /// How long `bytes` that are asked for at `now` have to wait.
+    /// The delay for `bytes` that are requested at `now`.
     fn wait(&self, now: Instant, bytes: u64) -> Duration {
         if self.bytes_per_second == 0 {
             return Duration::ZERO;
@@ -45,20 +45,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_who_ask_share_the_speed() {
+    fn all_senders_share_the_rate() {
         let start = Instant::now();
         let pacer = Pacer::new(1_000);
         let millis = |millis| Duration::from_millis(millis);
         assert_eq!(pacer.wait(start, 500), Duration::ZERO);
         assert_eq!(pacer.wait(start, 250), millis(500));
         assert_eq!(pacer.wait(start + millis(100), 250), millis(650));
-        // What was not used is not saved up.
+        // Unused bandwidth does not accumulate.
         assert_eq!(pacer.wait(start + millis(9_000), 1_000), Duration::ZERO);
         assert_eq!(pacer.wait(start + millis(9_000), 1), millis(1_000));
     }
 
     #[test]
-    fn without_a_bound_nobody_waits() {
+    fn a_zero_rate_is_unlimited() {
         let pacer = Pacer::new(0);
         let now = Instant::now();
         assert_eq!((pacer.wait(now, u64::MAX), pacer.wait(now, 1)), (Duration::ZERO, Duration::ZERO));

@@ -47,13 +47,13 @@ impl Prober {
         Self { requests, round_trip, is_waiting: false }
     }
 
-    /// Sends a probe, unless one is under way.
+    /// Sends a probe, unless one is in flight.
     pub(crate) fn send(&mut self) {
         self.is_waiting = true;
         let _ = self.requests.try_send(());
     }
 
-    /// What has come of [`Self::send`] since the last call.
+    /// The result of [`Self::send`] since the last call.
     pub(crate) fn take_outcome(&mut self) -> Probe {
         let round_trip = self.round_trip.lock().expect("no holder of this lock panics").take();
         if std::mem::take(&mut self.is_waiting) {

@@ -1,11 +1,10 @@
-//! What waits to be sent to one peer.
+//! The send queue of one peer.
 //!
-//! Everybody who has something for a peer puts it here and goes on; the peer's stream takes all of
-//! it at once whenever the transport has room, as one frame. So the busier the node, the larger
-//! its frames, with no timer and no batch size to choose.
+//! Senders enqueue without blocking. Whenever the transport is ready, the peer's stream drains the queue into one frame. So batches grow
+//! with the load, without a timer or a batch size to tune.
 //!
-//! The queue knows which connection it feeds. What waits when a connection ends goes with it:
-//! Raft repeats what still matters, and a forward that never left is answered as such.
+//! The queue is tied to its current connection, and is discarded when that ends. Raft retransmits what still matters, and a forward that
+//! was never sent fails as unsent.
 
 use std::{
     collections::VecDeque,
@@ -24,7 +23,7 @@ use kotoba_rpc::wire::MESSAGE_BYTES_MAX;
 use tokio_stream::Stream;
 
 use super::{
-    forward::{ForwardError, ForwardResponder, Waiting},
+    forward::{ForwardError, ForwardResponder, PendingForwards},
     reports::ReportExchange,
 };
 
@@ -33,29 +32,26 @@ pub(crate) use kotoba_base::limits::{QUEUE_BYTES_MAX, QUEUE_ITEMS_MAX};
 /// A frame is closed before it grows beyond this; with one message of its largest size it still
 /// fits into a gRPC message.
 const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
-/// Between two questions of how long the way to the peer and back is.
+/// The interval between round-trip probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// What an item costs beside its payloads, about.
+/// The approximate overhead of an item.
 const ITEM_BYTES: usize = 64;
-/// What a payload costs beside its bytes, about.
+/// The approximate overhead of a payload.
 const PAYLOAD_BYTES: usize = 8;
 
-/// One connection to a peer, of all there ever were in this process.
+/// Identifies a connection to a peer within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionId(u64);
 
-/// Whether something was taken or dropped.
+/// Whether an item was queued or dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
     /// It will be sent, unless the connection ends first.
     Queued,
-    /// There is no connection.
     NotConnected,
-    /// Too much waits already.
     Full,
 }
 
-/// What waits to be sent to one peer.
 #[derive(Default)]
 pub(crate) struct PeerQueue {
     state: Mutex<State>,
@@ -68,22 +64,22 @@ struct State {
     waker: Option<Waker>,
     bytes: usize,
     messages: VecDeque<v1::RaftMessage>,
-    /// This node's life, where the peer is to be told that it goes on.
-    life: u64,
+    /// This node's boot epoch if a pulse is queued, or else 0.
+    boot: u64,
     heartbeats: Vec<v1::Heartbeat>,
     heartbeat_replies: Vec<v1::HeartbeatReply>,
     group_members: Vec<v1::GroupMembers>,
     gossip: VecDeque<v1::Gossip>,
     forwards: VecDeque<v1::Forward>,
     forward_replies: VecDeque<v1::ForwardReply>,
-    waiting: Waiting,
+    waiting: PendingForwards,
     probe: Probe,
-    /// A probe of the peer's, to be sent back.
+    /// The peer's ping, to be echoed.
     pong: u64,
     reports: ReportExchange,
 }
 
-/// A number that the peer sends back, below the feature level of health reports. It travels with what has to be sent anyway.
+/// A sequence number that the peer echoes, used below the feature level of health reports. It piggybacks on other traffic.
 #[derive(Default)]
 struct Probe {
     number: u64,
@@ -91,7 +87,7 @@ struct Probe {
 }
 
 impl Probe {
-    /// The next number, where the last one was sent long enough ago; else 0.
+    /// The next sequence number if a probe is due, or else 0.
     fn next(&mut self, now: tokio::time::Instant) -> u64 {
         if self.sent.is_some_and(|sent| now.duration_since(sent) < PROBE_INTERVAL) {
             return 0;
@@ -101,7 +97,7 @@ impl Probe {
         self.number
     }
 
-    /// How long the number that comes back was on its way, where it is the last one.
+    /// The round-trip time, if the echoed number is the latest one.
     fn returned(&self, number: u64, now: tokio::time::Instant) -> Option<Duration> {
         self.sent.filter(|_| number == self.number).map(|sent| now.duration_since(sent))
     }
@@ -115,9 +111,7 @@ struct Connection {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Introductions are under way.
-    Greeting,
-    /// Both sides know each other.
+    Handshaking,
     Established,
 }
 
@@ -129,20 +123,19 @@ impl fmt::Debug for PeerQueue {
 }
 
 impl PeerQueue {
-    /// Begins a connection. An earlier one ends.
+    /// Starts a connection, closing any earlier one.
     pub(super) fn begin(&self) -> ConnectionId {
         let mut state = self.lock();
         state.connections += 1;
         let id = ConnectionId(state.connections);
         let ended = state.end();
-        state.current = Some(Connection { id, stage: Stage::Greeting });
+        state.current = Some(Connection { id, stage: Stage::Handshaking });
         drop(state);
         ended.answer();
         id
     }
 
-    /// Both sides of the connection know each other: from now on there is something to send it.
-    /// Returns whether it is still the current one.
+    /// Marks the handshake as complete, so that the queue accepts items. Returns whether the connection is still the current one.
     pub(super) fn establish(&self, connection: ConnectionId) -> bool {
         let mut state = self.lock();
         match &mut state.current {
@@ -154,8 +147,7 @@ impl PeerQueue {
         }
     }
 
-    /// Ends a connection and whatever waits for it. Returns whether it was established and still
-    /// the current one.
+    /// Closes a connection and discards its queue. Returns whether it was established and still the current one.
     pub(super) fn close(&self, connection: ConnectionId) -> bool {
         let mut state = self.lock();
         let Some(current) = state.current.filter(|current| current.id == connection) else {
@@ -178,44 +170,41 @@ impl PeerQueue {
         self.lock().is_established()
     }
 
-    /// Whether this is the current connection.
     pub(super) fn is_current(&self, connection: ConnectionId) -> bool {
         self.lock().is_current(connection)
     }
 
-    /// Adds a message.
     pub(super) fn push(&self, message: v1::RaftMessage) -> Pushed {
         let size = message_bytes(&message);
         self.push_with(size, |state| state.messages.push_back(message))
     }
 
-    /// Adds a pulse: heartbeats and the answers to them.
+    /// Adds a pulse: heartbeats and their replies.
     pub(super) fn push_pulse(
         &self,
-        life: BootEpoch,
+        boot: BootEpoch,
         heartbeats: Vec<v1::Heartbeat>,
         replies: Vec<v1::HeartbeatReply>,
     ) -> Pushed {
         let size = (heartbeats.len() + replies.len()) * ITEM_BYTES;
         self.push_with(size, |state| {
-            state.life = life.0;
+            state.boot = boot.0;
             append(&mut state.heartbeats, heartbeats);
             append(&mut state.heartbeat_replies, replies);
         })
     }
 
-    /// Adds members of groups.
+    /// Adds membership reports.
     pub(super) fn push_members(&self, reports: Vec<v1::GroupMembers>) -> Pushed {
         let size = reports.iter().map(members_bytes).sum();
         self.push_with(size, |state| append(&mut state.group_members, reports))
     }
 
-    /// Adds gossip.
     pub(super) fn push_gossip(&self, message: v1::Gossip) -> Pushed {
         self.push_with(gossip_bytes(&message), |state| state.gossip.push_back(message))
     }
 
-    /// Adds a health report. It takes no room, since it replaces the one before.
+    /// Adds a health report. It needs no queue space, since it replaces the previous one.
     pub(super) fn push_report(&self, report: Bytes) {
         let mut state = self.lock();
         if state.is_established() {
@@ -232,7 +221,7 @@ impl PeerQueue {
         !state.is_current(connection) || state.reports.receive(report, tokio::time::Instant::now()).is_some()
     }
 
-    /// What health reports have brought since the last call.
+    /// The measurements from health reports since the last call.
     pub(super) fn take_sample(&self) -> LinkSample {
         self.lock().reports.take_sample()
     }
@@ -241,7 +230,7 @@ impl PeerQueue {
         self.lock().reports.capacity
     }
 
-    /// Adds a client's write. Its responder is answered in every case.
+    /// Adds a client's write. Its responder always gets a result.
     #[expect(clippy::disallowed_methods, reason = "an answer is not waited for for ever")]
     pub(super) fn push_forward(&self, partition: u32, command: Bytes, responder: ForwardResponder) {
         let mut state = self.lock();
@@ -251,11 +240,11 @@ impl PeerQueue {
             Pushed::NotConnected => Some(ForwardError::Unavailable),
             Pushed::Full => Some(ForwardError::Busy),
         };
-        let entered = match refusal {
+        let inserted = match refusal {
             Some(error) => Err((error, responder)),
-            None => state.waiting.enter(Instant::now(), responder).map_err(|back| (ForwardError::Busy, back)),
+            None => state.waiting.insert(Instant::now(), responder).map_err(|back| (ForwardError::Busy, back)),
         };
-        match entered {
+        match inserted {
             Ok(id) => {
                 state.bytes += size;
                 state.forwards.push_back(v1::Forward { id, partition, command });
@@ -268,8 +257,7 @@ impl PeerQueue {
         }
     }
 
-    /// Adds the answer to a forward that came on this connection. Never refused for want of room:
-    /// there are no more of them than forwards were let in.
+    /// Adds the reply to a forward of this connection. It ignores the queue's limit: replies are bounded by the forwards received.
     pub(super) fn push_reply(&self, connection: ConnectionId, reply: v1::ForwardReply) {
         let mut state = self.lock();
         if state.is_current(connection) {
@@ -284,20 +272,20 @@ impl PeerQueue {
         self.lock().bytes
     }
 
-    /// Hands an answer that arrived on this connection to whoever waits for it.
+    /// Delivers a reply that arrived on this connection to its responder.
     pub(super) fn complete(&self, connection: ConnectionId, reply: v1::ForwardReply) {
         let mut state = self.lock();
         if !state.is_current(connection) {
             return;
         }
-        let responder = state.waiting.leave(reply.id);
+        let responder = state.waiting.remove(reply.id);
         drop(state);
         if let (Some(responder), Some(response)) = (responder, reply.response) {
             responder.answer(Ok(response));
         }
     }
 
-    /// Sends the peer's probe back.
+    /// Echoes the peer's ping.
     pub(super) fn push_pong(&self, connection: ConnectionId, ping: u64) {
         let mut state = self.lock();
         if state.is_current(connection) {
@@ -306,7 +294,7 @@ impl PeerQueue {
         }
     }
 
-    /// How long this node's last probe was on its way, where that is what came back.
+    /// The round-trip time, if `pong` echoes this node's latest ping.
     pub(super) fn returned(&self, connection: ConnectionId, pong: u64) -> Option<Duration> {
         let state = self.lock();
         state.probe.returned(pong, tokio::time::Instant::now()).filter(|_| state.is_current(connection))
@@ -342,7 +330,7 @@ impl PeerQueue {
     }
 }
 
-/// Those who waited for answers on a connection that ended.
+/// The pending forwards of a closed connection.
 #[must_use]
 struct Ended {
     unsent: Vec<ForwardResponder>,
@@ -351,7 +339,7 @@ struct Ended {
 }
 
 impl Ended {
-    /// Tells them, outside the lock, and lets the connection's stream see its end.
+    /// Fails them outside the lock, and wakes the connection's stream so that it ends.
     fn answer(self) {
         for responder in self.unsent {
             responder.answer(Err(ForwardError::Unavailable));
@@ -397,9 +385,9 @@ impl State {
 
     fn end(&mut self) -> Ended {
         let queued = mem::take(&mut self.forwards);
-        let unsent = queued.iter().filter_map(|forward| self.waiting.leave(forward.id)).collect();
+        let unsent = queued.iter().filter_map(|forward| self.waiting.remove(forward.id)).collect();
         self.messages.clear();
-        self.life = 0;
+        self.boot = 0;
         self.pong = 0;
         self.reports = ReportExchange::default();
         self.heartbeats.clear();
@@ -412,16 +400,15 @@ impl State {
         Ended { unsent, sent: self.waiting.drain(), waker: self.waker.take() }
     }
 
-    /// All that waits, up to a frame's size; `None` where nothing does. What is small and urgent
-    /// goes first.
+    /// Drains the queue up to a frame's size, small and urgent items first. `None` if it is empty.
     fn take_frame(&mut self) -> Option<v1::PeerFrame> {
-        let is_idle = self.items() == 0 && self.life == 0 && self.forward_replies.is_empty();
+        let is_idle = self.items() == 0 && self.boot == 0 && self.forward_replies.is_empty();
         if is_idle && self.pong == 0 && !self.reports.is_urgent() {
             return None;
         }
         let now = tokio::time::Instant::now();
         let mut frame = v1::PeerFrame {
-            life: mem::take(&mut self.life),
+            life: mem::take(&mut self.boot),
             ping: if is_idle || self.reports.has_begun() { 0 } else { self.probe.next(now) },
             pong: mem::take(&mut self.pong),
             heartbeats: mem::take(&mut self.heartbeats),
@@ -467,7 +454,7 @@ fn append<T>(to: &mut Vec<T>, mut items: Vec<T>) {
     }
 }
 
-/// What a message takes in memory and on the wire, about.
+/// The approximate size of a message, in memory and on the wire.
 pub(super) fn message_bytes(message: &v1::RaftMessage) -> usize {
     use v1::raft_message::Body;
     let payloads = match &message.body {
@@ -515,8 +502,8 @@ fn reply_bytes(reply: &v1::ForwardReply) -> usize {
     ITEM_BYTES + texts
 }
 
-/// The outgoing half of a connection: its first frame introduces this node, every other one is all
-/// that waits. Ends when the connection does.
+/// The outgoing half of a connection. Its first frame is this node's hello, and each later one drains the queue. It ends with the
+/// connection.
 #[derive(Debug)]
 pub(super) struct FrameStream {
     queue: Arc<PeerQueue>,

@@ -1,7 +1,7 @@
-//! Telling an operator whom this node refuses.
+//! Rate-limits the log lines about refused nodes.
 //!
-//! Who is refused dials again every second, and anybody may dial under any name: each refusal is told
-//! once in a while, and only so many different ones.
+//! A refused node redials every second, and anyone can dial under any name. So each refusal is logged once per interval, and the number of
+//! distinct ones is limited.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,12 +10,12 @@ use tokio::time::Instant;
 
 use super::{GoneReason, HelloRefusal};
 
-/// The same refusal is told again after this time.
-const TELL_AGAIN: Duration = Duration::from_secs(600);
-/// Different refusals remembered, and so told, within that time.
+/// The same refusal is logged again after this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
+/// The maximum number of distinct refusals logged in that time.
 const REMEMBERED_MAX: usize = 64;
 
-/// The refusals told lately.
+/// The recently seen refusals.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     seen: BTreeMap<String, Seen>,
@@ -24,27 +24,26 @@ pub(super) struct Refusals {
 #[derive(Debug)]
 struct Seen {
     first: Instant,
-    told: bool,
+    logged: bool,
 }
 
 impl Refusals {
-    /// Whether a refusal is to be told now.
-    pub(super) fn is_news(&mut self, refusal: &HelloRefusal, now: Instant) -> bool {
+    pub(super) fn should_log(&mut self, refusal: &HelloRefusal, now: Instant) -> bool {
         if refusal.code == ErrorCode::Unavailable {
             // It is about to join.
             return false;
         }
-        self.seen.retain(|_, seen| now.duration_since(seen.first) < TELL_AGAIN);
-        // One that has just left or been replaced ends as soon as it has heard of it.
-        let may_pass = GoneReason::of_code(refusal.code).is_some();
+        self.seen.retain(|_, seen| now.duration_since(seen.first) < LOG_INTERVAL);
+        // A node that was just removed or replaced exits when it learns that, so only a repeat is logged.
+        let is_transient = GoneReason::of_code(refusal.code).is_some();
         if let Some(seen) = self.seen.get_mut(&refusal.what) {
-            return !std::mem::replace(&mut seen.told, true);
+            return !std::mem::replace(&mut seen.logged, true);
         }
         if self.seen.len() >= REMEMBERED_MAX {
             return false;
         }
-        self.seen.insert(refusal.what.clone(), Seen { first: now, told: !may_pass });
-        !may_pass
+        self.seen.insert(refusal.what.clone(), Seen { first: now, logged: !is_transient });
+        !is_transient
     }
 }
 
@@ -57,32 +56,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_refusal_is_told_once_in_a_while() {
+    async fn each_refusal_is_logged_once_per_interval() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         let other = refusal(ErrorCode::PeerOfOtherCluster, "n9 is in another cluster");
         let version = refusal(ErrorCode::ProtocolVersion, "n9 speaks version 2");
-        assert!(refusals.is_news(&other, now));
-        assert!(!refusals.is_news(&other, now + TELL_AGAIN / 2));
-        assert!(refusals.is_news(&version, now), "another reason is news");
-        assert!(refusals.is_news(&other, now + TELL_AGAIN), "it lasts");
+        assert!(refusals.should_log(&other, now));
+        assert!(!refusals.should_log(&other, now + LOG_INTERVAL / 2));
+        assert!(refusals.should_log(&version, now), "another reason is news");
+        assert!(refusals.should_log(&other, now + LOG_INTERVAL), "it lasts");
     }
 
     #[tokio::test]
-    async fn what_may_pass_is_told_when_it_has_not() {
+    async fn a_transient_refusal_is_logged_when_it_repeats() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
-        assert!(!refusals.is_news(&refusal(ErrorCode::Unavailable, "n9 is in no cluster yet"), now));
+        assert!(!refusals.should_log(&refusal(ErrorCode::Unavailable, "n9 is in no cluster yet"), now));
         let unknown = refusal(ErrorCode::Superseded, "n9 says it is peer 9");
-        assert!(!refusals.is_news(&unknown, now));
-        assert!(refusals.is_news(&unknown, now));
-        assert!(!refusals.is_news(&unknown, now));
+        assert!(!refusals.should_log(&unknown, now));
+        assert!(refusals.should_log(&unknown, now));
+        assert!(!refusals.should_log(&unknown, now));
     }
 
     #[tokio::test]
-    async fn a_flood_of_names_is_not_told() {
+    async fn a_flood_of_names_is_not_logged() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         let flood = |number| refusal(ErrorCode::PeerOfOtherCluster, &format!("n{number} is a stranger"));
-        let told = (0..10_000).filter(|&number| refusals.is_news(&flood(number), now)).count();
-        assert_eq!(told, REMEMBERED_MAX);
+        let logged = (0..10_000).filter(|&number| refusals.should_log(&flood(number), now)).count();
+        assert_eq!(logged, REMEMBERED_MAX);
         assert_eq!(refusals.seen.len(), REMEMBERED_MAX);
     }
 }

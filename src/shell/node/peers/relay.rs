@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     PeerServer, Peers,
     inbound::{HELLO_TIMEOUT, hello_of},
-    outbound::{channel, introduced},
+    outbound::{channel, request_with_hello},
 };
 
 /// Metadata of a tunnel: the peer id of its target.
@@ -62,7 +62,7 @@ impl RelayTunnel {
             self.peers.address_of(self.relay).ok_or_else(|| io::Error::other("the relay is no member"))?;
         let channel = channel(&self.peers, &address, None).await.map_err(io::Error::other)?;
         let (outbound, chunks) = mpsc::channel(CHUNKS_QUEUED_MAX);
-        let mut request = introduced(&self.peers, self.relay, ReceiverStream::new(chunks));
+        let mut request = request_with_hello(&self.peers, self.relay, ReceiverStream::new(chunks));
         request.metadata_mut().insert(TARGET_METADATA, self.target.0.into());
         let refused =
             |status| io::Error::other(format!("through the relay at {address}: {}", status_chain(&status)));

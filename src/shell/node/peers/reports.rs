@@ -13,12 +13,12 @@ use kotoba_placement::health::{LinkSample, Report};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// The id of the forward that carries a report. Those of writes begin at 1.
+/// The id of the forward that carries a report. The ids of writes begin at 1.
 pub(super) const REPORT_ID: u64 = 0;
 /// Frames per tick of a stream that carries only heartbeats. On a busier one a report leaves at once: the next frame would be a
 /// reply, sent just when a starved peer happens to run.
 const IDLE_FRAMES: RangeInclusive<u32> = 2..=6;
-/// Bytes between two reports from which on these may have to queue: a tick of 4 Mbit/s.
+/// Bytes between two reports above which reports may have to queue: one tick at 4 Mbit/s.
 const BULK_BYTES: usize = 128 << 10;
 /// A report of the largest cluster is a quarter of this.
 const REPORT_BYTES_MAX: usize = 16 << 10;
@@ -45,12 +45,12 @@ pub(super) struct ReportExchange {
     /// The oldest timestamp that is not echoed yet, and when it arrived.
     to_echo: Option<(Duration, Instant)>,
     sample: LinkSample,
-    /// It follows the report, where earlier releases do not look.
+    /// It is encoded after the report, where earlier releases ignore it.
     pub(super) capacity: Option<Capacity>,
 }
 
 impl ReportExchange {
-    /// Queues an encoded [`Report`] in the place of an earlier one.
+    /// Queues an encoded [`Report`], replacing an earlier one.
     pub(super) fn push(&mut self, report: Bytes) {
         let is_idle = IDLE_FRAMES.contains(&mem::take(&mut self.frames));
         self.is_urgent = self.outgoing.replace(report).is_some() || !is_idle;
@@ -66,7 +66,7 @@ impl ReportExchange {
         self.origin.is_some()
     }
 
-    /// What to add to the frame that leaves now.
+    /// The report to add to the outgoing frame.
     pub(super) fn take(&mut self, frame_bytes: usize, now: Instant) -> Option<v1::Forward> {
         self.bytes = self.bytes.saturating_add(frame_bytes);
         self.sample.is_bulk |= self.bytes >= BULK_BYTES;
@@ -96,7 +96,7 @@ impl ReportExchange {
         Some(())
     }
 
-    /// What has arrived since the last call.
+    /// The measurements since the last call.
     pub(super) fn take_sample(&mut self) -> LinkSample {
         mem::take(&mut self.sample)
     }

@@ -46,7 +46,7 @@ impl Node {
         }
     }
 
-    /// Serves, and dials whom it has to.
+    /// Starts the server and the dialers.
     fn start(&mut self, records: &[PeerRecord]) {
         let runtime = self.runtime.as_ref().expect("is alive");
         let _entered = runtime.enter();
@@ -237,7 +237,7 @@ async fn a_killed_peer_is_reported_and_connected_again() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.expect("a runtime");
     let listener = loop {
-        // The killed node's tasks end on their own time.
+        // The killed node's tasks end asynchronously.
         if let Ok(listener) = runtime.spawn(Listener::bind(address)).await.expect("does not panic") {
             break listener;
         }
@@ -372,7 +372,7 @@ async fn a_forward_whose_peer_dies_has_an_unknown_outcome() {
 }
 
 #[tokio::test]
-async fn snapshots_travel_beside() {
+async fn snapshots_use_their_own_connection() {
     let dir = TempDir::new().expect("a temporary directory");
     let (a, mut b) = pair(&dir).await;
     let configuration = Configuration::of_voters([ReplicaId(1)]).expect("a voter");
@@ -385,7 +385,7 @@ async fn snapshots_travel_beside() {
             Message { from: ReplicaId(1), to: ReplicaId(2), term: Term(3), body: Body::SnapshotChunk(chunk) };
         a.peers.send_bulk(PeerId(2), chunk_to_wire(GroupId(1), &message, data.clone()));
     };
-    // As a node does it: from a thread of its own, outside the runtime.
+    // Like a real node, send from a thread outside the runtime.
     std::thread::scope(|scope| {
         scope.spawn(|| (0..4).for_each(send_part));
     });
@@ -399,7 +399,7 @@ async fn snapshots_travel_beside() {
 }
 
 #[tokio::test]
-async fn who_is_not_registered_is_refused_until_it_is() {
+async fn a_node_is_refused_until_it_is_registered() {
     let dir = TempDir::new().expect("a temporary directory");
     let (nodes, records) = nodes(&dir, 2).await;
     let [mut a, mut b]: [Node; 2] = nodes.try_into().ok().expect("two nodes");
@@ -420,7 +420,7 @@ async fn who_is_not_registered_is_refused_until_it_is() {
 }
 
 #[tokio::test]
-async fn closing_ends_the_streams_and_is_no_news_to_the_own_driver() {
+async fn closing_ends_the_streams_without_notifying_the_local_driver() {
     let dir = TempDir::new().expect("a temporary directory");
     let (mut a, mut b) = pair(&dir).await;
     a.peers.close();
@@ -444,7 +444,7 @@ async fn a_removed_member_is_not_talked_to() {
 }
 
 #[tokio::test]
-async fn a_directory_that_does_not_count_any_more_is_told_so_whoever_dials() {
+async fn a_former_member_is_ousted_whichever_side_dials() {
     let dir = TempDir::new().expect("a temporary directory");
     for replaced in [0, 1] {
         let (nodes, records) = nodes(&dir, 2).await;

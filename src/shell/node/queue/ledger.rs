@@ -1,7 +1,7 @@
-//! What the queue holds, what goes out next and what its log must remember. No clock, file or network here.
+//! The sans-IO state of the write queue: its contents, the delivery order and the records of its log.
 //!
-//! Writes that touch the same entity go out one after the other, in the order in which they were taken; all
-//! others go side by side. A partition that takes nothing at the moment holds up its own writes only.
+//! Writes that touch the same entity are delivered one at a time, in arrival order. All others are delivered concurrently. An unavailable
+//! partition blocks only its own writes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -22,54 +22,54 @@ use tokio::time::Instant;
 use super::{record::Record, refusal::is_refusal};
 use crate::writes::{Session, Write};
 
-/// The queue's log is a log of one group, and nobody ever elects anyone in it.
+/// The queue's log is a WAL with one group and no elections.
 pub(super) const GROUP: GroupId = GroupId(0);
 const TERM: Term = Term(1);
-/// Writes on their way to one partition.
+/// The maximum number of writes in flight to one partition.
 const SENT_MAX: usize = 256;
-/// What is over is written down together with what comes next, or so much later.
+/// A completion is logged together with the next record, or after this delay.
 pub(super) const SETTLE_WITHIN: Duration = Duration::from_secs(1);
-/// Entries of the log that are of no use any more, and their bytes, before it is written anew; and never less than half of it.
+/// The log is rewritten once this many of its entries or bytes are stale, and at least half of it.
 const STALE_MIN: usize = 4096;
 const STALE_BYTES_MIN: usize = 16 << 20;
 
-/// How often a partition that takes nothing is tried.
+/// The retry schedule for an unavailable partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Attempts before it is left alone for longer.
+    /// The number of quick attempts.
     pub burst: u32,
-    /// The pause between those.
+    /// The delay between the quick attempts.
     pub soon: Duration,
-    /// The pause after them.
+    /// The delay after them.
     pub later: Duration,
 }
 
-/// What a partition knows a write by.
-type Name = (String, u64);
+/// The client id and request id by which a partition deduplicates a write.
+type RequestKey = (String, u64);
 
-/// What became of a write that was to be taken.
+/// The result of enqueuing a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Taken {
-    /// It waits for the log.
+    /// The write is new, and waits for the log.
     New(u64),
-    /// The same one is here and on its way to the disk.
+    /// A duplicate of a write that is not durable yet.
     Writing(u64),
-    /// The same one is here and durable.
+    /// A duplicate of a durable write.
     Durable,
 }
 
-/// What has to answer before a write can be carried out. Writes that need the same share a lane.
+/// The partitions that a write depends on. Writes with the same dependencies share a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Way {
-    /// The partition of the write, where it is known.
+pub(super) struct LaneKey {
+    /// The write's partition, if it is known.
     pub(super) partition: Option<PartitionId>,
-    /// For a new edge: that of the node it enters.
+    /// For a new edge: the target's partition.
     pub(super) target: Option<PartitionId>,
-    /// Some partition besides, nobody knows which: an edge that exists is looked up first.
+    /// The write also depends on an unknown partition, because an existing edge is looked up first.
     looks_up: bool,
 }
 
-impl Way {
+impl LaneKey {
     pub(super) fn new(
         operation: &GraphOperation,
         partition: Option<PartitionId>,
@@ -82,12 +82,12 @@ impl Way {
 
 #[derive(Debug)]
 struct Item {
-    /// As it enters the partition's log, but for the life of an edge's target.
+    /// The partition's log entry, except for the generation of an edge's target.
     command: Bytes,
-    name: Name,
-    way: Way,
+    key: RequestKey,
+    lane_key: LaneKey,
     entities: Vec<Cid>,
-    /// Where the queue's log has it.
+    /// Its index in the queue's log.
     index: Index,
     since: Instant,
     state: State,
@@ -102,18 +102,17 @@ enum State {
     Refused(ClusterError),
 }
 
-/// The writes of one way.
+/// The writes with one [`LaneKey`].
 #[derive(Debug, Default)]
 struct Lane {
     ready: BTreeSet<u64>,
     sent: usize,
     failures: u32,
-    /// The one that failed last: it goes on behind that.
+    /// The write that failed last. Delivery resumes after it.
     failed: u64,
     closed_until: Option<Instant>,
 }
 
-/// A write that was refused.
 #[derive(Debug)]
 pub(super) struct Refused<'a> {
     pub(super) number: u64,
@@ -121,16 +120,16 @@ pub(super) struct Refused<'a> {
     pub(super) error: &'a ClusterError,
 }
 
-/// The account of the queue.
+/// The queue's contents and delivery state.
 #[derive(Debug)]
 pub(super) struct Ledger {
     pace: Pace,
     items: BTreeMap<u64, Item>,
-    names: BTreeMap<Name, u64>,
-    /// Of each entity, the writes that touch it: only the first may go.
-    lines: BTreeMap<Cid, VecDeque<u64>>,
-    lanes: BTreeMap<Way, Lane>,
-    /// Those that are to be delivered.
+    keys: BTreeMap<RequestKey, u64>,
+    /// For each entity, the writes that touch it. Only the first may be sent.
+    entity_queues: BTreeMap<Cid, VecDeque<u64>>,
+    lanes: BTreeMap<LaneKey, Lane>,
+    /// The undelivered writes.
     waiting: BTreeSet<u64>,
     refused: usize,
     bytes: usize,
@@ -138,7 +137,7 @@ pub(super) struct Ledger {
     log: Span,
     /// Entries to be written.
     records: Vec<(Record, Bytes)>,
-    /// Those that are over, and when that must be written down.
+    /// Finished writes that are not logged yet, and the deadline for logging them.
     done: Vec<(u64, Index)>,
     settle_at: Option<Instant>,
     must_rewrite: bool,
@@ -149,8 +148,8 @@ impl Ledger {
         Self {
             pace,
             items: BTreeMap::new(),
-            names: BTreeMap::new(),
-            lines: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            entity_queues: BTreeMap::new(),
             lanes: BTreeMap::new(),
             waiting: BTreeSet::new(),
             refused: 0,
@@ -164,10 +163,10 @@ impl Ledger {
         }
     }
 
-    /// Takes up what an earlier life left in the log, which begins behind `start`.
+    /// Recovers the queue from its log, whose entries follow `start`.
     ///
     /// # Errors
-    /// Where an entry cannot be read.
+    /// If an entry cannot be read.
     pub(super) fn recover(
         pace: Pace,
         start: Index,
@@ -181,8 +180,8 @@ impl Ledger {
             match Record::decode(&entry.payload)? {
                 (Record::Taken { number, partition, target }, command) => {
                     let write = write_of(&command, partition.map(PartitionId))?;
-                    let way = Way::new(&write.operation, write.hint, target.map(PartitionId));
-                    ledger.insert(number, command, &write, way, (entry.index, now));
+                    let lane_key = LaneKey::new(&write.operation, write.hint, target.map(PartitionId));
+                    ledger.insert(number, command, &write, lane_key, (entry.index, now));
                 }
                 (Record::Refused { number, code, what }, _) => {
                     ledger.refuse(number, ClusterError::from_wire(&code, &what));
@@ -190,34 +189,34 @@ impl Ledger {
                 (Record::Done { numbers }, _) => numbers.iter().for_each(|number| ledger.remove(*number)),
             }
         }
-        // Each number takes an index of the log: none comes twice.
+        // Each number uses a log index, so numbers are never reused.
         ledger.next_number = ledger.log.last().0 + 1;
         let durable: Vec<u64> = ledger.items.keys().copied().collect();
         durable.into_iter().for_each(|number| ledger.stored(number));
         Ok(ledger)
     }
 
-    /// Writes that are to be delivered, and those that were refused.
+    /// The numbers of undelivered and of refused writes.
     pub(super) fn counts(&self) -> (usize, usize) {
         (self.items.len() - self.refused, self.refused)
     }
 
-    /// When the oldest write that is not delivered came, in this life of the node.
+    /// When the oldest undelivered write was enqueued, or recovered after a restart.
     pub(super) fn oldest(&self) -> Option<Instant> {
         Some(self.items.get(self.waiting.first()?)?.since)
     }
 
-    /// Takes a write.
+    /// Enqueues a write.
     ///
     /// # Errors
-    /// Where there is no room, or the same request asked for something else.
-    pub(super) fn take(&mut self, write: &Write, way: Way, now: Instant) -> Result<Taken, ClusterError> {
+    /// If the queue is full, or the request id was used for another operation.
+    pub(super) fn take(&mut self, write: &Write, lane_key: LaneKey, now: Instant) -> Result<Taken, ClusterError> {
         let command = queued(write);
-        let name = name_of(write);
-        if let Some(&number) = self.names.get(&name) {
+        let key = key_of(write);
+        if let Some(&number) = self.keys.get(&key) {
             let known = &self.items[&number];
             if Preamble::split(&known.command).1 != Preamble::split(&command).1 {
-                let what = format!("request {} was used for another operation that is still queued", name.1);
+                let what = format!("request {} was used for another operation that is still queued", key.1);
                 return Err(ClusterError::new(ErrorCode::RequestReused, what));
             }
             let writing = matches!(known.state, State::Writing);
@@ -229,14 +228,14 @@ impl Ledger {
                 format!("the queue of this node is full: {waiting} writes wait, {refused} were refused");
             return Err(ClusterError::new(ErrorCode::Busy, what));
         }
-        Ok(Taken::New(self.accept(command, write, way, now)))
+        Ok(Taken::New(self.accept(command, write, lane_key, now)))
     }
 
-    fn accept(&mut self, command: Bytes, write: &Write, way: Way, now: Instant) -> u64 {
+    fn accept(&mut self, command: Bytes, write: &Write, lane_key: LaneKey, now: Instant) -> u64 {
         let number = self.next_number;
         self.next_number += 1;
-        self.records.push((taken(number, way), command.clone()));
-        self.insert(number, command, write, way, (Index::ZERO, now));
+        self.records.push((taken(number, lane_key), command.clone()));
+        self.insert(number, command, write, lane_key, (Index::ZERO, now));
         number
     }
 
@@ -245,22 +244,22 @@ impl Ledger {
         number: u64,
         command: Bytes,
         write: &Write,
-        way: Way,
+        lane_key: LaneKey,
         (index, since): (Index, Instant),
     ) {
         let entities = entities_of(&write.operation);
         for cid in &entities {
-            self.lines.entry(*cid).or_default().push_back(number);
+            self.entity_queues.entry(*cid).or_default().push_back(number);
         }
-        let name = name_of(write);
-        self.names.insert(name.clone(), number);
+        let key = key_of(write);
+        self.keys.insert(key.clone(), number);
         self.bytes += command.len();
-        let item = Item { command, name, way, entities, index, since, state: State::Writing };
+        let item = Item { command, key, lane_key, entities, index, since, state: State::Writing };
         self.items.insert(number, item);
         self.waiting.insert(number);
     }
 
-    /// A write is durable: it may go, when its turn comes.
+    /// Marks a write as durable, so that it may be sent in its turn.
     pub(super) fn stored(&mut self, number: u64) {
         if let Some(item) = self.items.get_mut(&number)
             && matches!(item.state, State::Writing)
@@ -270,21 +269,21 @@ impl Ledger {
         }
     }
 
-    /// A write could not be made durable.
+    /// Drops a write that could not be made durable.
     pub(super) fn abandon(&mut self, number: u64) {
         self.remove(number);
     }
 
-    /// Lets a write go if it is the first one everywhere.
+    /// Marks a write as ready if it is first in the queues of all its entities.
     fn admit(&mut self, number: u64) {
         let Some(item) = self.items.get(&number) else { return };
-        let first = |cid: &Cid| self.lines.get(cid).and_then(VecDeque::front) == Some(&number);
+        let first = |cid: &Cid| self.entity_queues.get(cid).and_then(VecDeque::front) == Some(&number);
         if matches!(item.state, State::Waiting) && item.entities.iter().all(first) {
-            self.lanes.entry(item.way).or_default().ready.insert(number);
+            self.lanes.entry(item.lane_key).or_default().ready.insert(number);
         }
     }
 
-    /// What goes out now.
+    /// Takes the writes to send now.
     pub(super) fn deliver(&mut self, now: Instant) -> Vec<Write> {
         let mut writes = Vec::new();
         self.lanes.retain(|_, lane| lane.sent > 0 || !lane.ready.is_empty());
@@ -292,7 +291,7 @@ impl Ledger {
             if lane.closed_until.is_some_and(|until| now < until) {
                 continue;
             }
-            // One is enough to find out whether the partition is there again.
+            // One write is enough to probe whether the partition is back.
             let most = if lane.failures == 0 { SENT_MAX } else { 1 };
             while lane.sent < most
                 && let Some(number) = lane.next()
@@ -306,17 +305,17 @@ impl Ledger {
         writes
     }
 
-    /// When there is something to do, if nothing happens before.
+    /// When the next timer is due.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let reopens = |lane: &Lane| lane.closed_until.filter(|_| lane.sent == 0 && !lane.ready.is_empty());
         self.lanes.values().filter_map(reopens).chain(self.settle_at).min()
     }
 
-    /// The partition answered the write of this name: it is over, was refused, or has to be sent again.
-    pub(super) fn answered(&mut self, name: &Name, answer: Result<(), ClusterError>, now: Instant) {
-        let Some(&number) = self.names.get(name) else { return };
+    /// Handles a partition's response: the write is done, refused, or must be retried.
+    pub(super) fn answered(&mut self, key: &RequestKey, answer: Result<(), ClusterError>, now: Instant) {
+        let Some(&number) = self.keys.get(key) else { return };
         let Some(item) = self.items.get_mut(&number) else { return };
-        let lane = self.lanes.entry(item.way).or_default();
+        let lane = self.lanes.entry(item.lane_key).or_default();
         lane.sent = lane.sent.saturating_sub(1);
         match answer {
             Err(error) if !is_refusal(error.code()) => {
@@ -342,7 +341,7 @@ impl Ledger {
         }
     }
 
-    /// A write is over; that is written down at `at` or before.
+    /// Finishes a write. That is logged by `at`.
     fn settle(&mut self, number: u64, at: Instant) {
         self.done.extend(self.items.get(&number).map(|item| (number, item.index)));
         self.remove(number);
@@ -354,7 +353,7 @@ impl Ledger {
             item.state = State::Refused(error);
             self.refused += 1;
             self.waiting.remove(&number);
-            self.leave_lines(number);
+            self.leave_queues(number);
         }
     }
 
@@ -366,58 +365,58 @@ impl Ledger {
         })
     }
 
-    /// Forgets a refused write, and takes it again under another session where there is one. Returns whether there was such
-    /// a write. Both are in the same batch of the log: it is never there twice, nor gone.
+    /// Discards a refused write, or enqueues it again under the session `again`. Returns whether there was such a write. Both records are
+    /// in one log batch, so a crash neither duplicates nor loses the write.
     pub(super) fn decide(&mut self, number: u64, again: Option<Session>, now: Instant) -> bool {
         let Some(item) = self.items.get(&number).filter(|item| matches!(item.state, State::Refused(_)))
         else {
             return false;
         };
         if let Some(session) = again {
-            let (write, way) = (Write { session, ..item.write() }, item.way);
-            self.accept(queued(&write), &write, way, now);
+            let (write, lane_key) = (Write { session, ..item.write() }, item.lane_key);
+            self.accept(queued(&write), &write, lane_key, now);
         }
         self.settle(number, now);
         true
     }
 
     fn remove(&mut self, number: u64) {
-        self.leave_lines(number);
+        self.leave_queues(number);
         self.waiting.remove(&number);
         if let Some(item) = self.items.remove(&number) {
-            // The same request may have been taken again before this was written down.
-            if self.names.get(&item.name) == Some(&number) {
-                self.names.remove(&item.name);
+            // The same request may have been enqueued again before this was logged.
+            if self.keys.get(&item.key) == Some(&number) {
+                self.keys.remove(&item.key);
             }
             self.bytes -= item.command.len();
             self.refused -= usize::from(matches!(item.state, State::Refused(_)));
         }
     }
 
-    /// The next ones in the lines of a write that is out of the way may go.
-    fn leave_lines(&mut self, number: u64) {
+    /// Removes a write from its entities' queues, which unblocks its successors.
+    fn leave_queues(&mut self, number: u64) {
         let Some(item) = self.items.get_mut(&number) else { return };
         let mut next = Vec::new();
         for cid in mem::take(&mut item.entities) {
-            let Some(line) = self.lines.get_mut(&cid) else { continue };
-            if line.pop_front_if(|first| *first == number).is_none() {
-                line.retain(|other| *other != number);
+            let Some(queue) = self.entity_queues.get_mut(&cid) else { continue };
+            if queue.pop_front_if(|first| *first == number).is_none() {
+                queue.retain(|other| *other != number);
             }
-            match line.front() {
+            match queue.front() {
                 Some(first) => next.push(*first),
-                None => _ = self.lines.remove(&cid),
+                None => _ = self.entity_queues.remove(&cid),
             }
         }
         next.into_iter().for_each(|first| self.admit(first));
     }
 
-    /// Has the next write begin the log anew. Returns the last entry that this purges.
+    /// Makes the next write rewrite the log. Returns the last entry that this purges.
     pub(super) fn rewrite(&mut self, now: Instant) -> (GroupId, Index) {
         (self.must_rewrite, self.settle_at) = (true, Some(now));
         (GROUP, self.log.last())
     }
 
-    /// What the log has to take in, and the writes that are durable with it.
+    /// The next log batch, and the writes that it makes durable.
     pub(super) fn write(&mut self, now: Instant) -> Option<(GroupWrite, Vec<u64>)> {
         if self.records.is_empty() && self.settle_at.is_none_or(|at| now < at) {
             return None;
@@ -431,8 +430,8 @@ impl Ledger {
                 Record::Refused { .. } | Record::Done { .. } => None,
             })
             .collect();
-        let anew = mem::take(&mut self.must_rewrite) || self.is_mostly_stale();
-        if anew {
+        let is_rewrite = mem::take(&mut self.must_rewrite) || self.is_mostly_stale();
+        if is_rewrite {
             records = self.items.iter().flat_map(|(&number, item)| item.records(number)).collect();
         }
         let end = self.log.last();
@@ -451,9 +450,9 @@ impl Ledger {
                 item.index = index;
             }
         }
-        // Numbers rise with the log, also when it was written anew.
+        // Numbers rise with log indexes, also after a rewrite.
         let first = self.items.values().next().map(|item| item.index.previous());
-        let start = if anew { end } else { first.unwrap_or_else(|| self.log.last()) };
+        let start = if is_rewrite { end } else { first.unwrap_or_else(|| self.log.last()) };
         let mut done = mem::take(&mut self.done);
         done.retain(|(_, index)| *index > start);
         if !done.is_empty() {
@@ -465,7 +464,7 @@ impl Ledger {
         Some((GroupWrite { entries, purge, ..GroupWrite::of(GROUP) }, numbers))
     }
 
-    /// Whether more of the log is over than not.
+    /// Whether the log has more stale than live entries.
     fn is_mostly_stale(&self) -> bool {
         // A refusal is another entry.
         let live = self.items.len() + self.refused;
@@ -475,10 +474,10 @@ impl Ledger {
     }
 }
 
-/// The entries of the log, by their sizes.
+/// The sizes of the log's entries.
 #[derive(Debug, Default)]
 struct Span {
-    /// It begins behind this one.
+    /// The index before the first entry.
     start: Index,
     sizes: VecDeque<usize>,
     bytes: usize,
@@ -495,7 +494,7 @@ impl Span {
         self.last()
     }
 
-    /// Forgets entries up to this one; returns whether there were any.
+    /// Purges the entries up to this one. Returns whether there were any.
     fn purge(&mut self, to: Index) -> bool {
         let before = self.start;
         while self.start < to
@@ -509,7 +508,7 @@ impl Span {
 }
 
 impl Lane {
-    /// The next one to send, in turn: those that fail again and again do not keep the others back.
+    /// The next write to send, round robin, so that repeatedly failing writes do not block the others.
     fn next(&mut self) -> Option<u64> {
         let behind = (Bound::Excluded(self.failed), Bound::Unbounded);
         let number = *self.ready.range(behind).next().or_else(|| self.ready.first())?;
@@ -520,12 +519,12 @@ impl Lane {
 
 impl Item {
     fn write(&self) -> Write {
-        write_of(&self.command, self.way.partition).expect("it was read when it was taken")
+        write_of(&self.command, self.lane_key.partition).expect("it was read when it was taken")
     }
 
-    /// What the log says of it.
+    /// The log records that describe this write.
     fn records(&self, number: u64) -> Vec<(Record, Bytes)> {
-        let mut records = vec![(taken(number, self.way), self.command.clone())];
+        let mut records = vec![(taken(number, self.lane_key), self.command.clone())];
         if let State::Refused(error) = &self.state {
             records.push((refusal(number, error), Bytes::new()));
         }
@@ -533,7 +532,7 @@ impl Item {
     }
 }
 
-fn name_of(write: &Write) -> Name {
+fn key_of(write: &Write) -> RequestKey {
     (write.session.client_id.clone(), write.session.request_id)
 }
 
@@ -541,9 +540,9 @@ fn refusal(number: u64, error: &ClusterError) -> Record {
     Record::Refused { number, code: error.code().to_string(), what: error.what() }
 }
 
-fn taken(number: u64, way: Way) -> Record {
+fn taken(number: u64, lane_key: LaneKey) -> Record {
     let number_of = |partition: PartitionId| partition.0;
-    Record::Taken { number, partition: way.partition.map(number_of), target: way.target.map(number_of) }
+    Record::Taken { number, partition: lane_key.partition.map(number_of), target: lane_key.target.map(number_of) }
 }
 
 /// A write as the queue stores it.

@@ -1,13 +1,12 @@
-//! Writes of the consistency level EVENTUAL: taken at once, carried out when their partition can.
+//! The store-and-forward queue for writes of the consistency level EVENTUAL.
 //!
-//! A node answers such a write as soon as it is durable in a log of its own (`queue/` in the data directory), and
-//! brings it to its partition in the background, as often as it takes. So a write is taken where no quorum is left;
-//! until it is delivered it is as safe as this node's disk. Its session makes sure that it takes effect once, however
-//! often it is sent, and whichever nodes a client gave it to.
+//! A node acknowledges such a write once it is durable in a separate log (`queue/` in the data directory), and delivers it to its partition
+//! in the background, with unlimited retries. So writes are accepted even without a quorum, but until delivery they are only as safe as
+//! this node's disk. The session makes a write take effect once, however often and through whichever nodes it is sent.
 //!
-//! What a partition refuses is kept, with the reason, until somebody decides on it.
+//! A write that its partition refuses is kept, with the reason, until an operator retries or discards it.
 //!
-//! `ledger` decides, the keeper here carries out; `record` is the log's format.
+//! `ledger` makes the decisions, the worker here does the I/O, and `record` is the log's format.
 
 mod ledger;
 mod record;
@@ -40,7 +39,7 @@ use kotoba_storage::wal::{
     WalWriter, WriteError,
 };
 pub use ledger::Pace;
-use ledger::{GROUP, Ledger, Refused, SETTLE_WITHIN, Taken, Way};
+use ledger::{GROUP, Ledger, Refused, SETTLE_WITHIN, Taken, LaneKey};
 use prost::Message as _;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -55,39 +54,39 @@ use super::{
 /// The log's place in a data directory.
 const DIRECTORY: &str = "queue";
 const SEGMENT_BYTES: u64 = 4 << 20;
-/// Sessions of one client. Together they remember as many requests as a node may hold.
+/// The sessions per client. Together their windows cover as many requests as a node may hold.
 const SESSIONS: u64 = (QUEUED_WRITES_MAX / SESSION_OUTCOMES_MAX) as u64;
-/// How often a log that found no room is opened again.
-const OPEN_AGAIN: Duration = Duration::from_secs(1);
+/// How often opening the log is retried on a full disk.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node's queue. Clones are the same queue.
+/// A handle to the node's queue.
 #[derive(Clone, Debug)]
 pub struct Queue {
-    asks: mpsc::Sender<Ask>,
+    requests: mpsc::Sender<Request>,
     counts: Arc<Counts>,
     router: Arc<Router>,
     own_session: Arc<OwnSession>,
-    /// Writes that came without a session.
-    nameless: Arc<AtomicU64>,
+    /// Counts the writes that came without a session.
+    sessionless: Arc<AtomicU64>,
 }
 
 #[derive(Debug, Default)]
 struct Counts {
     waiting: AtomicUsize,
     refused: AtomicUsize,
-    /// When the oldest of those that wait came.
+    /// When the oldest undelivered write arrived.
     oldest: Mutex<Option<Instant>>,
-    /// Why the queue takes nothing.
+    /// Why the queue accepts no writes.
     fault: Mutex<Option<String>>,
 }
 
-/// What is asked of the keeper.
+/// A request to the worker.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all are writes")]
-enum Ask {
+enum Request {
     Take {
         write: Write,
-        way: Way,
+        lane_key: LaneKey,
         answer: oneshot::Sender<Result<(), ClusterError>>,
     },
     Refused {
@@ -98,7 +97,7 @@ enum Ask {
         request: u64,
         answer: oneshot::Sender<bool>,
     },
-    /// Forgets a refused write, and takes it again under a session, where there is one.
+    /// Discards a refused write, or enqueues it again under the session `again`.
     Decide {
         number: u64,
         again: Option<Session>,
@@ -107,7 +106,6 @@ enum Ask {
     Stop(oneshot::Sender<()>),
 }
 
-/// What a queue is told.
 #[derive(Clone, Debug)]
 pub struct QueueSettings {
     pub data_dir: PathBuf,
@@ -116,13 +114,13 @@ pub struct QueueSettings {
 }
 
 impl Queue {
-    /// Begins to deliver what an earlier life of the node left.
+    /// Starts the queue, which also delivers the writes left from before a restart.
     pub fn start(settings: QueueSettings, router: Arc<Router>, own_session: Arc<OwnSession>) -> Self {
-        let (asks, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);
+        let (requests, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);
         let counts = Arc::<Counts>::default();
-        // Until the keeper knows what there is, nobody may think that there is nothing.
+        // The queue must not look empty until the worker has read the log.
         *counts.fault.lock().expect("no holder of this lock panics") = Some("it is being read".to_owned());
-        let keeper = Keeper {
+        let worker = QueueWorker {
             ledger: Ledger::new(settings.pace),
             log: None,
             broken: None,
@@ -135,11 +133,11 @@ impl Queue {
             counts: Arc::clone(&counts),
             settings,
         };
-        kotoba_runtime::spawn(keeper.run(arriving));
-        Self { asks, counts, router, own_session, nameless: Arc::default() }
+        kotoba_runtime::spawn(worker.run(arriving));
+        Self { requests, counts, router, own_session, sessionless: Arc::default() }
     }
 
-    /// Writes that are to be delivered, and writes that were refused.
+    /// The numbers of undelivered and of refused writes.
     pub fn counts(&self) -> (usize, usize) {
         (self.counts.waiting.load(Relaxed), self.counts.refused.load(Relaxed))
     }
@@ -150,13 +148,12 @@ impl Queue {
         oldest.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Why nothing is taken or delivered, where that is so.
+    /// Why the queue accepts and delivers nothing, if so.
     pub fn fault(&self) -> Option<String> {
         self.counts.fault.lock().expect("no holder of this lock panics").clone()
     }
 
-    /// Takes a write; answers when it is durable here. Writes are taken in the order of these calls, whenever their answers are
-    /// waited for.
+    /// Enqueues a write, and responds when it is durable locally. Writes are enqueued in call order, whenever their futures are polled.
     pub fn take(&self, request: ClientRequest, user: &str) -> impl Future<Output = ClientResponse> + use<> {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);
         let taken = self.prepare(request, user).and_then(|write| self.send(write));
@@ -168,15 +165,15 @@ impl Queue {
             };
             let session = Session { client_id, request_id, acked_below: 0 };
             let mut response = taken.unwrap_or_else(|error| failed(&session, &error));
-            router.sign(&mut response);
+            router.add_routing_hints(&mut response);
             response
         }
     }
 
-    /// The same for an operation without a session.
+    /// Like [`Self::take`], for an operation without a session.
     ///
     /// # Errors
-    /// Where the operation was not taken.
+    /// If the operation was not enqueued.
     pub async fn take_own(&self, operation: GraphOperation) -> Result<ClientResponse, ClusterError> {
         let session = self.own_session()?;
         self.send(Write::new(session, operation, None))?.answer(self.router.deadline).await
@@ -201,14 +198,14 @@ impl Queue {
     /// The session of a write that comes without one.
     fn own_session(&self) -> Result<Session, ClusterError> {
         let client_id = self.own_session.client_id()?.to_owned();
-        Ok(Session { client_id, request_id: self.nameless.fetch_add(1, Relaxed) + 1, acked_below: 0 })
+        Ok(Session { client_id, request_id: self.sessionless.fetch_add(1, Relaxed) + 1, acked_below: 0 })
     }
 
     fn current_router(&self) -> Arc<Router> {
         self.router.successor().unwrap_or_else(|| Arc::clone(&self.router))
     }
 
-    /// Hands a write to the keeper.
+    /// Hands a write to the worker.
     fn send(&self, mut write: Write) -> Result<Sent, ClusterError> {
         self.check_open()?;
         let router = self.current_router();
@@ -223,7 +220,7 @@ impl Queue {
             GraphOperation::CreateEdge { target, .. } => Some(partition_of(target)),
             _ => None,
         };
-        // The CID of an edge depends on the lives of its ends, which are not known yet.
+        // An edge's CID depends on the generations of its endpoints, which are not known yet.
         let result_cid = if target.is_some() { String::new() } else { cid.to_string() };
         let response = ClientResponse {
             success: true,
@@ -236,9 +233,9 @@ impl Queue {
         };
         write.hint = partition;
         write.session = session_of(&write.session);
-        let way = Way::new(&write.operation, partition, target);
+        let lane_key = LaneKey::new(&write.operation, partition, target);
         let (answer, taken) = oneshot::channel();
-        match self.asks.try_send(Ask::Take { write, way, answer }) {
+        match self.requests.try_send(Request::Take { write, lane_key, answer }) {
             Ok(()) => Ok(Sent { response, taken }),
             Err(mpsc::error::TrySendError::Full(_)) => {
                 let what = "more writes wait for this node's disk than it takes on";
@@ -248,7 +245,7 @@ impl Queue {
         }
     }
 
-    /// Who leaves takes nothing more along, and who has no room would let clients wait.
+    /// Refuses writes on a leaving node, which would take them with it, and on a full disk, where clients would block.
     fn check_open(&self) -> Result<(), ClusterError> {
         let (meta, shared) = (self.router.routing.meta(), &self.router.handle.shared);
         if meta.members.get(&shared.peer).is_some_and(|member| member.role == MemberRole::Leaving) {
@@ -266,41 +263,41 @@ impl Queue {
     /// The writes that were refused, from a number on.
     ///
     /// # Errors
-    /// Where the node is stopping.
+    /// If the node is stopping.
     pub async fn refused(&self, from: u64) -> Result<Vec<v1::RefusedWrite>, ClusterError> {
         let (answer, refused) = oneshot::channel();
-        self.ask(Ask::Refused { from, answer }, refused).await
+        self.call(Request::Refused { from, answer }, refused).await
     }
 
     /// Rewrites the queue's log without the writes that are done. Returns whether `request` is fulfilled.
     ///
     /// # Errors
-    /// Where the node is stopping.
+    /// If the node is stopping.
     pub async fn scrub(&self, request: u64) -> Result<bool, ClusterError> {
         let (answer, done) = oneshot::channel();
-        self.ask(Ask::Scrub { request, answer }, done).await
+        self.call(Request::Scrub { request, answer }, done).await
     }
 
-    /// Forgets a refused write, or has it carried out again as a new one.
+    /// Discards a refused write, or retries it as a new one.
     ///
     /// # Errors
-    /// Where there is no such write.
+    /// If there is no such write.
     pub async fn decide(&self, number: u64, again: bool) -> Result<(), ClusterError> {
         let again = again.then(|| self.own_session()).transpose()?.map(|session| session_of(&session));
         let (answer, decided) = oneshot::channel();
-        self.ask(Ask::Decide { number, again, answer }, decided).await?
+        self.call(Request::Decide { number, again, answer }, decided).await?
     }
 
-    async fn ask<T>(&self, ask: Ask, answer: oneshot::Receiver<T>) -> Result<T, ClusterError> {
-        self.asks.send(ask).await.map_err(|_| stopping())?;
+    async fn call<T>(&self, request: Request, answer: oneshot::Receiver<T>) -> Result<T, ClusterError> {
+        self.requests.send(request).await.map_err(|_| stopping())?;
         answer.await.map_err(|_| stopping())
     }
 
-    /// Takes nothing more, and makes durable what was delivered.
+    /// Stops accepting writes, and logs the completed deliveries.
     pub async fn stop(&self) {
         let (done, stopped) = oneshot::channel();
-        if self.asks.send(Ask::Stop(done)).await.is_ok() {
-            // A keeper that panicked has said so.
+        if self.requests.send(Request::Stop(done)).await.is_ok() {
+            // A panic of the worker was already reported.
             let _ = stopped.await;
         }
     }
@@ -310,7 +307,7 @@ fn stopping() -> ClusterError {
     ClusterError::Unavailable("this node is stopping".into())
 }
 
-/// A write in the keeper's hands.
+/// A write that was handed to the worker.
 #[derive(Debug)]
 struct Sent {
     response: ClientResponse,
@@ -330,52 +327,51 @@ impl Sent {
     }
 }
 
-/// The session under which a queued write is carried out. A partition remembers a session's newest requests only, and what
-/// waits may become old: so as many of them share a session as are remembered, none is ever called answered, and a client
-/// has several sessions in turn.
-fn session_of(asked: &Session) -> Session {
-    let part = asked.request_id / SESSION_OUTCOMES_MAX as u64 % SESSIONS;
-    let client = blake3::hash(asked.client_id.as_bytes()).to_hex();
+/// The session under which a queued write is executed. A partition keeps only a session's newest outcomes, and a queued write may wait for
+/// long. So each session gets one window's worth of ids, none is ever acknowledged, and a client rotates through several sessions.
+fn session_of(original: &Session) -> Session {
+    let part = original.request_id / SESSION_OUTCOMES_MAX as u64 % SESSIONS;
+    let client = blake3::hash(original.client_id.as_bytes()).to_hex();
     let client_id = format!("queued-{}-{part}", &client[..32]);
-    Session { client_id, request_id: asked.request_id, acked_below: 0 }
+    Session { client_id, request_id: original.request_id, acked_below: 0 }
 }
 
 type Written = (Vec<u64>, Result<(), ClusterError>);
 
-/// Owns the queue.
-struct Keeper {
+/// The task that owns the queue.
+struct QueueWorker {
     settings: QueueSettings,
     ledger: Ledger,
-    /// From the first write on.
+    /// Opened at the first write.
     log: Option<WalHandle<u64>>,
-    /// Why nothing more is taken.
+    /// Why no more writes are accepted.
     broken: Option<ClusterError>,
-    /// When the log is opened: there was no room for it.
+    /// When to open the log, or to retry that after a full disk.
     open_at: Option<Instant>,
     pipeline: Pipeline,
     written: (mpsc::UnboundedSender<Written>, mpsc::UnboundedReceiver<Written>),
-    /// What each submission to the log holds.
+    /// The writes in each pending log submission.
     writing: HashMap<u64, Vec<u64>>,
-    /// Who waits until a write is durable.
+    /// The callers that wait for each write to become durable.
     waiters: BTreeMap<u64, Vec<oneshot::Sender<Result<(), ClusterError>>>>,
     submissions: u64,
     counts: Arc<Counts>,
 }
 
-impl Keeper {
-    async fn run(mut self, mut asks: mpsc::Receiver<Ask>) {
+impl QueueWorker {
+    async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
         match fs::exists(self.settings.data_dir.join(DIRECTORY)) {
-            Ok(false) => self.tell(None),
+            Ok(false) => self.publish_fault(None),
             Ok(true) | Err(_) => self.open_at = Some(Instant::now()),
         }
         let stopped = loop {
             if self.open_at.is_some_and(|at| at <= Instant::now()) {
-                // What is wrong stands in the status.
+                // A failure is reported in the status.
                 let _ = self.open().await;
             }
             self.turn();
             let deadline = self.ledger.deadline().into_iter().chain(self.open_at).min();
-            let mut asked = tokio::select! {
+            let mut received = tokio::select! {
                 biased;
                 Some((tags, result)) = self.written.1.recv() => {
                     self.on_written(&tags, &result);
@@ -385,18 +381,18 @@ impl Keeper {
                     self.on_answer(&answer);
                     None
                 }
-                ask = asks.recv() => match ask {
-                    Some(ask) => Some(ask),
+                request = requests.recv() => match request {
+                    Some(request) => Some(request),
                     None => return,
                 },
                 () = sleep_until(deadline) => None,
             };
-            // What waits meanwhile goes to the disk together.
+            // Drain the queued requests into one group commit.
             let mut stopped = None;
-            while let Some(ask) = asked.take().or_else(|| asks.try_recv().ok()) {
-                match ask {
-                    Ask::Stop(done) => stopped = Some(done),
-                    ask => self.on_ask(ask).await,
+            while let Some(request) = received.take().or_else(|| requests.try_recv().ok()) {
+                match request {
+                    Request::Stop(done) => stopped = Some(done),
+                    request => self.on_request(request).await,
                 }
             }
             if let Some(done) = stopped {
@@ -404,28 +400,28 @@ impl Keeper {
             }
         };
         self.close().await;
-        // Who asked may have gone.
+        // The caller may have stopped waiting.
         let _ = stopped.send(());
     }
 
-    /// Sends out what may go, and writes down what is new.
+    /// Sends the ready writes, and logs the new records.
     fn turn(&mut self) {
         let now = Instant::now();
         for write in self.ledger.deliver(now) {
             self.pipeline.admit_write(write);
         }
         self.write(now);
-        self.tell_counts();
+        self.publish_counts();
     }
 
-    fn tell_counts(&self) {
+    fn publish_counts(&self) {
         let (waiting, refused) = self.ledger.counts();
         self.counts.waiting.store(waiting, Relaxed);
         self.counts.refused.store(refused, Relaxed);
         *self.counts.oldest.lock().expect("no holder of this lock panics") = self.ledger.oldest();
     }
 
-    /// Hands to the log what is new.
+    /// Submits the new records to the log.
     fn write(&mut self, now: Instant) {
         let Some(log) = &self.log else { return };
         let Some((write, numbers)) = self.ledger.write(now) else { return };
@@ -437,22 +433,22 @@ impl Keeper {
         }
     }
 
-    /// Goes on removing delivered writes from the log's files. Returns whether that is done.
+    /// Continues removing delivered writes from the log's files. Returns whether that is done.
     fn scrub(&mut self, request: u64) -> bool {
         let Some(log) = &self.log else { return self.open_at.is_none() && self.broken.is_none() };
         let now = Instant::now();
         if log.scrub(request, || vec![self.ledger.rewrite(now)]) {
             return true;
         }
-        // The writer goes on before each write.
+        // The writer advances the scrub before each batch, even an empty one.
         self.submissions += 1;
         _ = log.submit(WalRequest { tag: self.submissions, writes: Vec::new() });
-        // Writes that are delivered meanwhile must not keep their segment.
+        // Writes that are delivered meanwhile must not pin their segment.
         self.write(now + SETTLE_WITHIN);
         false
     }
 
-    /// Submissions to the log are durable, or failed.
+    /// Handles the completion or failure of log submissions.
     fn on_written(&mut self, tags: &[u64], result: &Result<(), ClusterError>) {
         if let Err(error) = result {
             self.fail(error);
@@ -464,7 +460,7 @@ impl Keeper {
                 Err(_) => self.ledger.abandon(number),
             }
             for waiter in self.waiters.remove(&number).into_iter().flatten() {
-                // Who waited may have gone.
+                // The caller may have stopped waiting.
                 let _ = waiter.send(result.clone());
             }
         }
@@ -475,13 +471,13 @@ impl Keeper {
             true => Ok(()),
             false => Err(ClusterError::from_wire(&answer.error_code, &answer.error_message)),
         };
-        let name = (answer.client_id.clone(), answer.request_id);
-        self.ledger.answered(&name, result, Instant::now());
+        let key = (answer.client_id.clone(), answer.request_id);
+        self.ledger.answered(&key, result, Instant::now());
     }
 
-    async fn on_ask(&mut self, ask: Ask) {
-        match ask {
-            Ask::Take { write, way, answer } => {
+    async fn on_request(&mut self, received: Request) {
+        match received {
+            Request::Take { write, lane_key, answer } => {
                 let opened = match self.open_at {
                     Some(at) if Instant::now() < at => {
                         let what = "there is no room for the queue of this node";
@@ -490,32 +486,32 @@ impl Keeper {
                     _ if self.log.is_some() => Ok(()),
                     _ => self.open().await,
                 };
-                match opened.and_then(|()| self.take(&write, way)) {
+                match opened.and_then(|()| self.take(&write, lane_key)) {
                     Ok(Some(number)) => self.waiters.entry(number).or_default().push(answer),
-                    // Who waited may have gone; so with the answers below.
+                    // Here and below, the caller may have stopped waiting.
                     Ok(None) => _ = answer.send(Ok(())),
                     Err(error) => _ = answer.send(Err(error)),
                 }
             }
-            Ask::Scrub { request, answer } => _ = answer.send(self.scrub(request)),
-            Ask::Refused { from, answer } => {
+            Request::Scrub { request, answer } => _ = answer.send(self.scrub(request)),
+            Request::Refused { from, answer } => {
                 let _ = answer.send(self.refused(from));
             }
-            Ask::Decide { number, again, answer } => {
+            Request::Decide { number, again, answer } => {
                 let _ = answer.send(self.decide(number, again));
             }
-            Ask::Stop(_) => unreachable!("it ends the loop"),
+            Request::Stop(_) => unreachable!("it ends the loop"),
         }
     }
 
-    /// The number of the write whose record has to become durable; none where it is.
-    fn take(&mut self, write: &Write, way: Way) -> Result<Option<u64>, ClusterError> {
+    /// Enqueues a write. Returns its number, or `None` if it is already durable.
+    fn take(&mut self, write: &Write, lane_key: LaneKey) -> Result<Option<u64>, ClusterError> {
         if let Some(broken) = &self.broken {
-            // Another node may take it.
+            // Another node may accept it.
             let what = format!("this node takes no writes for later: {}", broken.what());
             return Err(ClusterError::Unavailable(what));
         }
-        Ok(match self.ledger.take(write, way, Instant::now())? {
+        Ok(match self.ledger.take(write, lane_key, Instant::now())? {
             Taken::New(number) | Taken::Writing(number) => Some(number),
             Taken::Durable => None,
         })
@@ -532,12 +528,12 @@ impl Keeper {
         Err(ClusterError::NotFound(what))
     }
 
-    /// As many refused writes as one answer holds.
+    /// As many refused writes as fit into one response.
     fn refused(&self, from: u64) -> Vec<v1::RefusedWrite> {
         let mut bytes = 0;
         let row = |Refused { number, operation, error }: Refused<'_>| v1::RefusedWrite {
             number,
-            // Without it where it cannot be shown.
+            // An operation that cannot be converted is left out.
             operation: convert::operation_to_wire(operation).ok(),
             error_code: error.code().to_string(),
             error_message: error.what(),
@@ -550,16 +546,16 @@ impl Keeper {
         self.ledger.refused(from).map(row).take_while(fits).collect()
     }
 
-    /// Nothing more is taken.
+    /// Stops accepting writes.
     fn fail(&mut self, error: &ClusterError) {
         if self.broken.is_none() {
             tracing::error!("{}", error.report());
-            self.tell(Some(error));
+            self.publish_fault(Some(error));
             self.broken = Some(error.clone());
         }
     }
 
-    fn tell(&self, fault: Option<&ClusterError>) {
+    fn publish_fault(&self, fault: Option<&ClusterError>) {
         *self.counts.fault.lock().expect("no holder of this lock panics") = fault.map(ToString::to_string);
     }
 
@@ -571,15 +567,15 @@ impl Keeper {
         match self.try_open().await {
             Ok(()) => {
                 self.open_at = None;
-                // Before anybody thinks that there is nothing.
-                self.tell_counts();
-                self.tell(None);
+                // Publish the counts first, so that the queue never looks empty.
+                self.publish_counts();
+                self.publish_fault(None);
                 Ok(())
             }
-            // There may be room again.
+            // Space may become free.
             Err(error) if error.code() == ErrorCode::DiskFull => {
-                self.open_at = Some(Instant::now() + OPEN_AGAIN);
-                self.tell(Some(&error));
+                self.open_at = Some(Instant::now() + REOPEN_INTERVAL);
+                self.publish_fault(Some(&error));
                 Err(error)
             }
             Err(error) => {
@@ -602,10 +598,10 @@ impl Keeper {
                     let what = format!("the log of queued writes cannot be written: {error}");
                     ClusterError::new(ErrorCode::DiskFailed, what)
                 };
-                // A keeper that is gone needs no answer.
+                // The worker may have stopped.
                 let _ = events.send((completion.tags, completion.result.map(drop).map_err(failed)));
             }
-            // Whoever waits is told so when its time is up.
+            // The waiting callers time out.
             WalEvent::Full(_) => {}
         });
         let log = WalHandle::start(writer, spare, hooks);
@@ -615,7 +611,7 @@ impl Keeper {
     }
 
     async fn close(mut self) {
-        // What was delivered need not be sent again.
+        // Log the completed deliveries, so that they are not repeated.
         self.write(Instant::now() + SETTLE_WITHIN);
         if let Some(log) = self.log.take()
             && let Err(error) = log.close().await
@@ -628,7 +624,7 @@ impl Keeper {
     }
 }
 
-/// The queue as the disk has it.
+/// The queue as recovered from disk.
 struct Opened {
     ledger: Ledger,
     writer: WalWriter<OsDisk>,

@@ -1,4 +1,4 @@
-//! What the queue's log holds: a line of an account each. Drawn in `docs/internals/wal-format.md`.
+//! The records of the queue's log. `docs/internals/wal-format.md` has the format.
 
 use bytes::Bytes;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -9,17 +9,17 @@ const VERSION: u8 = 1;
 /// One entry of the queue's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Record {
-    /// A write was taken. Its command follows.
+    /// A write was enqueued. Its command follows.
     Taken {
         number: u64,
-        /// Where it is to be carried out, where that is known.
+        /// The write's partition, if it is known.
         partition: Option<u32>,
-        /// For a new edge: the partition of the node it enters.
+        /// For a new edge: the target's partition.
         target: Option<u32>,
     },
     /// The partition refused it.
     Refused { number: u64, code: String, what: String },
-    /// These are over and done with.
+    /// These writes were delivered or discarded.
     Done { numbers: Vec<u64> },
 }
 
@@ -36,7 +36,7 @@ impl Record {
     /// Reads an entry back, and its command without a copy.
     ///
     /// # Errors
-    /// Where it was written by a later version, or its checksum vouched for something else.
+    /// If a later version wrote it, or it is malformed despite a valid checksum.
     pub(super) fn decode(entry: &Bytes) -> Result<(Self, Bytes), ClusterError> {
         let malformed = |what: String| ClusterError::new(ErrorCode::DataDirDamaged, what);
         match entry.split_first() {

@@ -14,7 +14,7 @@ use kotoba_rpc::{
 
 use crate::routing::Router;
 
-/// How fresh an answer must be.
+/// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Freshness {
     #[default]
@@ -32,19 +32,19 @@ pub struct ReadContext<'a> {
     pub place: ReadPlace,
     /// Where the entity is, if the caller knows.
     pub partition: Option<PartitionId>,
-    /// The request was passed on by another node, and is not passed on again.
+    /// The request was forwarded by another node, and is not forwarded again.
     pub forwarded: bool,
     pub session: Option<&'a SessionToken>,
-    /// Where it is noted what the parts of the answer rest on.
+    /// Collects the staleness of the response's parts.
     pub basis: Option<&'a Mutex<Basis>>,
 }
 
-/// What an answer rests on.
+/// The state on which a response is based.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Basis {
-    /// How old its oldest part may be; nothing where all are the latest.
+    /// The staleness bound of its oldest part; `None` if all parts are current.
     staleness: Option<Staleness>,
-    /// Where an entity was looked for first, and the index of the state it was not found in.
+    /// The first partition in which an entity was not found, and its applied index.
     missing_from: Option<(PartitionId, Index)>,
 }
 
@@ -53,7 +53,7 @@ fn lock(basis: &Mutex<Basis>) -> MutexGuard<'_, Basis> {
 }
 
 impl ReadContext<'_> {
-    /// The same for a partition that the index of the entity's is not of.
+    /// The context for other partitions, to which the index of the entity's partition does not apply.
     pub(crate) fn elsewhere(self) -> Self {
         match (self.freshness, self.session) {
             (Freshness::Session(_), Some(_)) => Self { freshness: Freshness::Session(0), ..self },
@@ -77,21 +77,21 @@ impl ReadContext<'_> {
         self.session.into_iter().flat_map(SessionToken::iter).map(|(_, index)| index).fold(index, u64::max)
     }
 
-    /// A part of the answer is this old.
+    /// Records the staleness of a part of the response.
     pub(crate) fn note(&self, staleness: Staleness) {
         let Some(basis) = self.basis else { return };
         let mut basis = lock(basis);
         basis.staleness = Some(basis.staleness.map_or(staleness, |before| before.and(staleness)));
     }
 
-    /// An entity is not in a partition's state at `index`.
+    /// Records that an entity is missing from a partition at `index`.
     pub(crate) fn note_missing(&self, partition: PartitionId, index: Index) {
         if let Some(basis) = self.basis {
             lock(basis).missing_from.get_or_insert((partition, index));
         }
     }
 
-    /// The same from another node; it says nothing where its part is the latest.
+    /// Records the staleness that another node reported. It reports none if its part is current.
     pub(crate) fn note_wire(&self, staleness: Option<v1::Staleness>) {
         if let Some(staleness) = staleness {
             self.note(convert::staleness_from_wire(staleness));
@@ -174,12 +174,12 @@ impl ReadRequest {
         }
     }
 
-    /// How old the answer may be; nothing for one that is the latest.
+    /// The response's staleness bound; `None` if it is current.
     pub fn staleness(&self) -> Option<Staleness> {
         lock(&self.basis).staleness
     }
 
-    /// Where an entity was looked for in vain, and at which index.
+    /// The partition and index at which an entity was not found.
     pub fn missing_from(&self) -> Option<(PartitionId, Index)> {
         lock(&self.basis).missing_from
     }

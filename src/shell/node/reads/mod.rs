@@ -1,9 +1,8 @@
-//! Reads of the graph, whichever nodes hold what is asked for.
+//! The path of single reads, whichever nodes hold the data.
 //!
-//! Where this node has a replica it answers from its own state, once that is as fresh as the caller
-//! wants (`Barriers`); else it passes the question on to a
-//! node that has one, once. An edge is visible only while both its ends live the lives it was
-//! created in, so the ends are looked up as well, batched by partition.
+//! A node with a replica reads it once it is as fresh as the caller requires (`Barriers`). Otherwise it forwards the request, once, to a
+//! node that has one. An edge is visible only while both endpoints are live in the generations that it was created for, so the endpoints
+//! are looked up as well, batched by partition.
 //!
 //! Calls to other nodes are boxed: a read's future is copied several times, and few reads make one.
 
@@ -51,7 +50,7 @@ use crate::{
 /// Entities read from a store at a time by a query.
 pub(crate) const PAGE_ENTITIES: usize = 512;
 
-/// Something found, and the index it was read at.
+/// A read's result, and the index that it was read at.
 #[derive(Clone, Debug)]
 pub struct Found<T> {
     pub value: T,
@@ -59,7 +58,7 @@ pub struct Found<T> {
     pub index: Index,
 }
 
-/// A part of a partition.
+/// A page of a partition scan.
 #[derive(Clone, Debug)]
 pub struct Page {
     pub entities: Vec<Entity>,
@@ -84,11 +83,11 @@ impl Reads {
         cid: Cid,
         context: ReadContext<'_>,
     ) -> Result<Option<Found<Entity>>, ClusterError> {
-        let first = self.first_place(&cid, context).await?;
+        let first = self.first_partition(&cid, context).await?;
         if let Some(found) = self.entity_in(first, cid, context).await? {
             return Ok(Some(found));
         }
-        match self.other_place(cid, first, context).await? {
+        match self.other_partition(cid, first, context).await? {
             Some(partition) => self.entity_in(partition, cid, context).await,
             None => Ok(None),
         }
@@ -101,11 +100,11 @@ impl Reads {
         truncated: IfTruncated,
         context: ReadContext<'_>,
     ) -> Result<Option<Found<Bytes>>, ClusterError> {
-        let first = self.first_place(&cid, context).await?;
+        let first = self.first_partition(&cid, context).await?;
         if let Some(found) = self.block_in(first, cid, truncated, context).await? {
             return Ok(Some(found));
         }
-        match self.other_place(cid, first, context).await? {
+        match self.other_partition(cid, first, context).await? {
             Some(partition) => self.block_in(partition, cid, truncated, context).await,
             None => Ok(None),
         }
@@ -118,24 +117,24 @@ impl Reads {
         skip: u64,
         context: ReadContext<'_>,
     ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
-        let first = self.first_place(&cid, context).await?;
+        let first = self.first_partition(&cid, context).await?;
         if let Some(found) = self.history_in(first, cid, skip, context).await? {
             return Ok(Some(found));
         }
-        match self.other_place(cid, first, context).await? {
+        match self.other_partition(cid, first, context).await? {
             Some(partition) => self.history_in(partition, cid, skip, context).await,
             None => Ok(None),
         }
     }
 
-    /// Whatever a query asks for, at most `limit` entities of it (0: as many as one answer may have), from `resume` of an earlier
-    /// answer on. A search that takes longer than `patience` says where it goes on.
+    /// Runs a query from the `resume` position of an earlier response. Returns at most `limit` entities, or a full response for 0. A search
+    /// that exceeds `time_limit` returns its resume position.
     pub async fn query(
         &self,
         query: &Query,
         resume: &[u8],
         limit: usize,
-        patience: Option<Duration>,
+        time_limit: Option<Duration>,
         context: ReadContext<'_>,
     ) -> Result<QueryResult, ClusterError> {
         match query {
@@ -147,18 +146,18 @@ impl Reads {
                 })
             }
             Query::Neighbors { cid, direction, label } => {
-                let question = NeighborQuery { node: *cid, direction: *direction, label: label.as_deref() };
+                let selection = NeighborQuery { node: *cid, direction: *direction, label: label.as_deref() };
                 let limit = match limit {
                     0 => ANSWER_NEIGHBORS_MAX,
                     limit => limit.min(ANSWER_NEIGHBORS_MAX),
                 };
-                let (neighbors, cut) = self.first_neighbors(question, limit, context).await?;
+                let (neighbors, cut) = self.first_neighbors(selection, limit, context).await?;
                 Ok(QueryResult { neighbors, cut, ..QueryResult::default() })
             }
-            Query::ByLabel(_) => self.search(query, resume, limit, patience, context).await,
+            Query::ByLabel(_) => self.search(query, resume, limit, time_limit, context).await,
             Query::ByProperty { value, .. } => {
                 value.check()?;
-                self.search(query, resume, limit, patience, context).await
+                self.search(query, resume, limit, time_limit, context).await
             }
         }
     }
@@ -173,22 +172,22 @@ impl Reads {
         context: ReadContext<'_>,
     ) -> Result<Page, ClusterError> {
         let limit = if limit == 0 { PAGE_ENTITIES } else { limit.min(ANSWER_ENTITIES_MAX) };
-        if self.answers_here(partition, context)? {
-            self.freshen(partition, context).await?;
+        if self.serves_locally(partition, context)? {
+            self.await_fresh(partition, context).await?;
             return self.local_page(partition, wanted, resume, limit, context).await;
         }
         remote::page(self, partition, wanted, resume, limit, context).await
     }
 
-    /// Generations of nodes of one partition; 0 for one that does not live.
+    /// The generations of nodes of one partition; 0 for one that is not live.
     pub async fn generations(
         &self,
         partition: PartitionId,
         cids: &[Cid],
         context: ReadContext<'_>,
     ) -> Result<Vec<u64>, ClusterError> {
-        if self.answers_here(partition, context)? {
-            self.freshen_for(partition, ReadScope::Lives(cids), context).await?;
+        if self.serves_locally(partition, context)? {
+            self.await_fresh_for(partition, ReadScope::Lives(cids), context).await?;
             return self.router.reads.generations(partition, cids);
         }
         self.look_up(partition, cids, context).await
@@ -206,15 +205,15 @@ impl Reads {
         Ok(found.generations)
     }
 
-    // ------------------------------------------------------------ where
+    // ------------------------------------------------------------ locating entities
 
     /// The partition of a node with this identity.
     pub fn home(&self, cid: &Cid) -> PartitionId {
         self.router.routing.meta().map.partition_of(&cid.to_bytes())
     }
 
-    /// Whether this node can answer for a partition; an error where it must and cannot.
-    pub(crate) fn answers_here(
+    /// Whether this node can serve a partition. Fails if it cannot, and the request was already forwarded.
+    pub(crate) fn serves_locally(
         &self,
         partition: PartitionId,
         context: ReadContext<'_>,
@@ -224,7 +223,7 @@ impl Reads {
         if !context.forwarded {
             let for_leader =
                 context.place == ReadPlace::Leader && routing.is_led_elsewhere(partition.group());
-            // A slow disk only makes an eventual read older. On a full one the replica stands still.
+            // A slow disk only makes an eventual read staler. On a full disk the replica stops applying.
             let may_lag = matches!(context.freshness, Freshness::Eventual) && !routing.is_disk_full();
             return Ok(here && !for_leader && (may_lag || !routing.is_stalled(partition.group())));
         }
@@ -239,8 +238,8 @@ impl Reads {
         Err(ClusterError::new(ErrorCode::Unavailable, what))
     }
 
-    /// Where to look first: where the caller says, or where the CID belongs if it is a node's.
-    async fn first_place(&self, cid: &Cid, context: ReadContext<'_>) -> Result<PartitionId, ClusterError> {
+    /// The partition to try first: the caller's hint, or the one that the CID has if it is a node's.
+    async fn first_partition(&self, cid: &Cid, context: ReadContext<'_>) -> Result<PartitionId, ClusterError> {
         if let Some(known) = context.partition.or_else(|| self.router.locations.get(cid)) {
             return Ok(known);
         }
@@ -248,8 +247,7 @@ impl Reads {
         if context.forwarded || !matches!(context.freshness, Freshness::Session(_)) {
             return Ok(home);
         }
-        // The session's index is of the partition that holds the entity: in another one it would be
-        // waited for in vain.
+        // The session's index belongs to the entity's partition. Another partition might never reach it.
         if self.router.routing.is_here(home.group()) && self.router.reads.holds(home, cid)? {
             return Ok(home);
         }
@@ -260,8 +258,8 @@ impl Reads {
         Ok(found.unwrap_or(home))
     }
 
-    /// Where else it is: edges and versions may be anywhere.
-    async fn other_place(
+    /// Finds the partition after the first one has missed: edges and versions may be anywhere.
+    async fn other_partition(
         &self,
         cid: Cid,
         first: PartitionId,
@@ -274,28 +272,28 @@ impl Reads {
         let found = if context.freshness == Freshness::Strong || is_tie_breaker {
             Box::pin(self.router.locate(cid)).await?
         } else {
-            // Nothing is waited for: what this node does not hold yet, it has not heard of.
+            // A weak read does not wait, so it sees only what this node already holds.
             self.router.locate_here(&cid)?
         };
         Ok(found.filter(|partition| *partition != first))
     }
 
-    // ------------------------------------------------------------ how fresh
+    // ------------------------------------------------------------ freshness
 
-    /// Returns, with the index, once this node's replica is as fresh as the context says.
-    pub(crate) async fn freshen(
+    /// Waits until the local replica is as fresh as the context requires, and returns its index.
+    pub(crate) async fn await_fresh(
         &self,
         partition: PartitionId,
         context: ReadContext<'_>,
     ) -> Result<Index, ClusterError> {
-        self.freshen_for(partition, ReadScope::Everything, context).await
+        self.await_fresh_for(partition, ReadScope::Everything, context).await
     }
 
-    /// The same where less is read: then the homes of other locks need not answer.
-    async fn freshen_for(
+    /// Like [`Self::await_fresh`] for a narrower scope, so that the primaries of unrelated locks need not respond.
+    async fn await_fresh_for(
         &self,
         partition: PartitionId,
-        concern: ReadScope<'_>,
+        scope: ReadScope<'_>,
         context: ReadContext<'_>,
     ) -> Result<Index, ClusterError> {
         let (barriers, group) = (&self.router.barriers, partition.group());
@@ -313,41 +311,41 @@ impl Reads {
                 Ok(index)
             }
             Freshness::Eventual if is_usable() => {
-                // Taken before the state is read, which is no older.
+                // Take the staleness first: the state that is read afterwards is no older.
                 context.note(barriers.staleness(partition));
                 let hint = self.router.handle.hint(partition.group());
                 Ok(hint.map_or(Index::ZERO, |hint| hint.applied()))
             }
             _ => {
-                let index = self.router.fresh(partition, context.mode, concern).await?;
+                let index = self.router.fresh(partition, context.mode, scope).await?;
                 let wanted = Index(context.index(partition));
                 if wanted > index { Box::pin(barriers.applied(partition, wanted)).await } else { Ok(index) }
             }
         }
     }
 
-    /// The same for several partitions at once.
-    pub(crate) async fn freshen_those_here(
+    /// Waits until the local replicas among these partitions are fresh.
+    pub(crate) async fn await_local_fresh(
         &self,
         partitions: impl Iterator<Item = PartitionId>,
         context: ReadContext<'_>,
     ) -> Result<(), ClusterError> {
         let here = |partition: &PartitionId| self.router.routing.is_here(partition.group());
-        self.freshen_all(partitions.filter(here).map(|partition| (partition, None)).insert_all(), context)
+        self.await_all_fresh(partitions.filter(here).map(|partition| (partition, None)).insert_all(), context)
             .await
     }
 
-    /// Each with the nodes whose lives are read there, where nothing else is.
-    async fn freshen_all(
+    /// A partition with a list of nodes needs only their generations to be fresh.
+    async fn await_all_fresh(
         &self,
         partitions: BTreeMap<PartitionId, Option<Vec<Cid>>>,
         context: ReadContext<'_>,
     ) -> Result<(), ClusterError> {
         if context.freshness != Freshness::Strong {
-            // An index without a token is that of the entity's partition: the others are read as they are.
+            // An index without a token belongs to the entity's partition. The others are read as they are.
             let context = context.elsewhere();
             for partition in partitions.into_keys() {
-                self.freshen(partition, context).await?;
+                self.await_fresh(partition, context).await?;
             }
             return Ok(());
         }
@@ -374,15 +372,15 @@ impl Reads {
         cid: Cid,
         context: ReadContext<'_>,
     ) -> Result<Option<Found<Entity>>, ClusterError> {
-        if !self.answers_here(partition, context)? {
+        if !self.serves_locally(partition, context)? {
             return Box::pin(remote::entity(self, partition, cid, context)).await;
         }
-        let index = self.freshen_for(partition, ReadScope::Entity(cid), context).await?;
+        let index = self.await_fresh_for(partition, ReadScope::Entity(cid), context).await?;
         let Some(entity) = self.router.reads.entity(partition, &cid)? else {
             context.note_missing(partition, index);
             return Ok(None);
         };
-        let value = self.shown(partition, vec![entity], context).await?.pop();
+        let value = self.resolve_visibility(partition, vec![entity], context).await?.pop();
         Ok(value.map(|value| Found { value, partition, index }))
     }
 
@@ -393,10 +391,10 @@ impl Reads {
         truncated: IfTruncated,
         context: ReadContext<'_>,
     ) -> Result<Option<Found<Bytes>>, ClusterError> {
-        if !self.answers_here(partition, context)? {
+        if !self.serves_locally(partition, context)? {
             return remote::block(self, partition, cid, truncated, context).await;
         }
-        let index = self.freshen(partition, context).await?;
+        let index = self.await_fresh(partition, context).await?;
         let block = self.router.reads.block(partition, &cid, truncated)?;
         Ok(block.map(|value| Found { value, partition, index }))
     }
@@ -408,10 +406,10 @@ impl Reads {
         skip: u64,
         context: ReadContext<'_>,
     ) -> Result<Option<Found<HistoryPage<Version>>>, ClusterError> {
-        if !self.answers_here(partition, context)? {
+        if !self.serves_locally(partition, context)? {
             return remote::history(self, partition, cid, skip, context).await;
         }
-        let index = self.freshen_for(partition, ReadScope::Entity(cid), context).await?;
+        let index = self.await_fresh_for(partition, ReadScope::Entity(cid), context).await?;
         let reads = Arc::clone(&self.router.reads);
         let history = remote::blocking(move || reads.history(partition, &cid, skip)).await?;
         Ok(history.map(|value| Found { value, partition, index }))
@@ -429,7 +427,7 @@ impl Reads {
         loop {
             let mut page = self.whole_page(partition, wanted.clone(), resume.clone(), limit, context).await?;
             match fitting(&page) {
-                // What does not fit is read again with the next page, which begins behind this one.
+                // What does not fit is read again with the next page, which starts after this one.
                 fits if fits < page.entities.len() => limit = fits,
                 _ => {
                     page.entities.retain(|entity| !entity.deleted);
@@ -439,7 +437,7 @@ impl Reads {
         }
     }
 
-    /// So many entities that are wanted, those included that are not visible.
+    /// Up to `limit` matching entities, including invisible ones.
     pub(crate) async fn whole_page(
         &self,
         partition: PartitionId,
@@ -450,17 +448,17 @@ impl Reads {
     ) -> Result<Page, ClusterError> {
         let reads = Arc::clone(&self.router.reads);
         let page = blocking(move || reads.page(partition, &wanted, &resume, limit)).await?;
-        self.shown_page(partition, page, context).await
+        self.resolve_page(partition, page, context).await
     }
 
-    pub(crate) async fn shown_page(
+    pub(crate) async fn resolve_page(
         &self,
         partition: PartitionId,
         page: LocalPage,
         context: ReadContext<'_>,
     ) -> Result<Page, ClusterError> {
         Ok(Page {
-            entities: self.shown(partition, page.entities, context).await?,
+            entities: self.resolve_visibility(partition, page.entities, context).await?,
             marks: page.marks,
             resume: page.resume,
         })
@@ -472,7 +470,7 @@ impl Reads {
         self.router.routing.partitions()
     }
 
-    // ------------------------------------------------------------ what is visible
+    // ------------------------------------------------------------ visibility
 
     pub(crate) async fn visible_edges(
         &self,
@@ -484,8 +482,8 @@ impl Reads {
         Ok(edges.into_iter().zip(lives).filter_map(|(edge, lives)| lives.then_some(edge)).collect())
     }
 
-    /// Entities as callers see them: an edge whose ends do not live as it knew them is deleted.
-    pub(crate) async fn shown(
+    /// Converts entities for callers. An edge counts as deleted if an endpoint is no longer live in the edge's generation.
+    pub(crate) async fn resolve_visibility(
         &self,
         partition: PartitionId,
         entities: Vec<LocalEntity>,
@@ -508,7 +506,7 @@ impl Reads {
         Ok(entities.into_iter().map(show).collect())
     }
 
-    /// For each edge whether its target lives the life named. Whether its source does was looked at where the edge is.
+    /// Whether each edge's target is live in the edge's generation. The source was checked in the edge's partition.
     async fn targets_live(&self, ends: &[Ends], context: ReadContext<'_>) -> Result<Vec<bool>, ClusterError> {
         let meta = self.router.routing.meta();
         let mut wanted: BTreeMap<PartitionId, Vec<(Cid, u64)>> = BTreeMap::new();
@@ -523,7 +521,7 @@ impl Reads {
         let here = wanted.iter().filter(|(partition, _)| self.router.routing.is_here(partition.group()));
         let here =
             here.map(|(partition, lives)| (*partition, Some(lives.iter().map(|(cid, _)| *cid).collect())));
-        self.freshen_all(here.insert_all(), context).await?;
+        self.await_all_fresh(here.insert_all(), context).await?;
         let context = context.elsewhere();
         let mut over: BTreeSet<(Cid, u64)> = BTreeSet::new();
         for (partition, lives) in wanted {
@@ -536,8 +534,7 @@ impl Reads {
                     // A replica that is behind may not have the node yet.
                     self.router.reads.generations(partition, &cids)?
                 } else {
-                    // Looking ends up is a question of its own: it may be asked while answering one
-                    // that was passed on, and is itself never passed on.
+                    // This lookup is a request of its own: it may be sent while serving a forwarded read, and is itself never forwarded.
                     self.look_up(partition, &cids, context).await?
                 };
                 lives.iter().zip(found).map(|((_, life), found)| *life == found).collect()
@@ -549,7 +546,7 @@ impl Reads {
     }
 }
 
-/// How many of these entities fit into one answer: one at least.
+/// How many of these entities fit into one response, but at least one.
 fn fitting(Page { entities, marks, .. }: &Page) -> usize {
     let mut bytes = 0;
     let fits = entities.iter().take_while(|entity| {

@@ -1,10 +1,8 @@
 //! The edges of a node, page by page.
 //!
-//! Edges that leave a node live in its partition; those that enter it live with their sources, anywhere.
-//! They are read in this order: the leaving ones, then the entering ones of one partition after the other,
-//! each in the order of its rows. A [`NeighborCursor`] says how far a reader got, and a page reads on from there: a
-//! node with a million edges costs each page no more than the page. Every page is as fresh as the caller
-//! wants by itself; what changes between two pages may or may not be seen.
+//! Outgoing edges are in the node's partition. Incoming edges are with their sources, in any partition. The outgoing edges are read first,
+//! then the incoming ones partition by partition, each in row order. A page resumes from a [`NeighborCursor`], so its cost does not depend
+//! on the node's degree. Each page meets the caller's freshness by itself, and changes between pages may or may not be seen.
 
 use std::sync::Arc;
 
@@ -41,14 +39,14 @@ pub struct NeighborQuery<'a> {
 pub struct NeighborCursor {
     side: Side,
     partition: PartitionId,
-    /// The last row that was read there; empty before the first.
+    /// The last row read; empty at the start.
     after: Bytes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Side {
-    Leaving,
-    Entering,
+    Outgoing,
+    Incoming,
 }
 
 /// Some of a node's edges.
@@ -76,21 +74,21 @@ impl NeighborCursor {
     /// Opaque bytes for the wire.
     pub fn to_bytes(&self) -> Bytes {
         let side = match self.side {
-            Side::Leaving => 0,
-            Side::Entering => 1,
+            Side::Outgoing => 0,
+            Side::Incoming => 1,
         };
         [&[side], self.partition.0.to_le_bytes().as_slice(), &self.after].concat().into()
     }
 
-    /// The place that bytes from the wire name; none where there are none.
+    /// Decodes a cursor; `None` if the bytes are empty.
     ///
     /// # Errors
-    /// Where no answer can have said this.
+    /// If the bytes are not a cursor.
     pub fn from_bytes(bytes: &Bytes) -> Result<Option<Self>, ClusterError> {
         let Some((&side, rest)) = bytes.split_first() else { return Ok(None) };
         let side = match side {
-            0 => Some(Side::Leaving),
-            1 => Some(Side::Entering),
+            0 => Some(Side::Outgoing),
+            1 => Some(Side::Incoming),
             _ => None,
         };
         match (side, rest.split_first_chunk()) {
@@ -106,15 +104,15 @@ impl NeighborCursor {
 impl Side {
     fn direction(self) -> Direction {
         match self {
-            Self::Leaving => Direction::Out,
-            Self::Entering => Direction::In,
+            Self::Outgoing => Direction::Out,
+            Self::Incoming => Direction::In,
         }
     }
 
     fn neighbor(self, edge: LocalEdge) -> Neighbor {
         let (incoming, node) = match self {
-            Self::Leaving => (false, edge.ends.target),
-            Self::Entering => (true, edge.ends.source),
+            Self::Outgoing => (false, edge.ends.target),
+            Self::Incoming => (true, edge.ends.source),
         };
         Neighbor { edge: edge.cid, label: edge.label, incoming, node }
     }
@@ -124,19 +122,18 @@ impl Reads {
     /// All neighbours, sorted.
     ///
     /// # Errors
-    /// Where there is no such node, it has too many neighbours for one answer, or somebody who has to be
-    /// asked does not answer.
+    /// If there is no such node, it has too many neighbours for one response, or a required cluster node does not respond.
     pub async fn neighbors(
         &self,
-        question: NeighborQuery<'_>,
+        selection: NeighborQuery<'_>,
         context: ReadContext<'_>,
     ) -> Result<Vec<Neighbor>, ClusterError> {
         let (mut neighbors, mut from) = (Vec::new(), None);
         loop {
-            let page = self.neighbors_page(question, from, ANSWER_NEIGHBORS_MAX, context).await?;
+            let page = self.neighbors_page(selection, from, ANSWER_NEIGHBORS_MAX, context).await?;
             neighbors.extend(page.neighbors);
             if neighbors.len() > NEIGHBORS_MAX {
-                let what = format!("node {} has more than {NEIGHBORS_MAX} neighbours", question.node);
+                let what = format!("node {} has more than {NEIGHBORS_MAX} neighbours", selection.node);
                 return Err(ClusterError::new(ErrorCode::TooLarge, what));
             }
             from = page.resume;
@@ -150,13 +147,13 @@ impl Reads {
     /// The first neighbours, and whether there are more.
     pub(super) async fn first_neighbors(
         &self,
-        question: NeighborQuery<'_>,
+        selection: NeighborQuery<'_>,
         limit: usize,
         context: ReadContext<'_>,
     ) -> Result<(Vec<Neighbor>, bool), ClusterError> {
         let (mut neighbors, mut from) = (Vec::new(), None);
         loop {
-            let page = self.neighbors_page(question, from, limit - neighbors.len(), context).await?;
+            let page = self.neighbors_page(selection, from, limit - neighbors.len(), context).await?;
             neighbors.extend(page.neighbors);
             from = page.resume;
             if from.is_none() || neighbors.len() >= limit {
@@ -165,48 +162,48 @@ impl Reads {
         }
     }
 
-    /// At most `limit` neighbours, at least 1, from a place on.
+    /// At most `limit` neighbours, at least 1, from a cursor on.
     ///
     /// # Errors
-    /// Where there is no such node, or somebody who has to be asked does not answer.
+    /// If there is no such node, or a required cluster node does not respond.
     pub async fn neighbors_page(
         &self,
-        question: NeighborQuery<'_>,
+        selection: NeighborQuery<'_>,
         from: Option<NeighborCursor>,
         limit: usize,
         context: ReadContext<'_>,
     ) -> Result<NeighborPage, ClusterError> {
-        let home = self.home(&question.node);
-        // A session's index is of the partition that is named, else of the node's.
+        let home = self.home(&selection.node);
+        // A session's index belongs to the named partition, or else to the node's.
         let indexed = context.partition.unwrap_or(home);
-        let terms_in = |partition| if partition == indexed { context } else { context.elsewhere() };
+        let context_for = |partition| if partition == indexed { context } else { context.elsewhere() };
         if !context.forwarded {
-            self.check_is_node(question.node, ReadContext { partition: Some(home), ..terms_in(home) })
+            self.check_is_node(selection.node, ReadContext { partition: Some(home), ..context_for(home) })
                 .await?;
         }
-        let mut places = self.places(question.direction, home, from, context)?.into_iter();
+        let mut cursors = self.cursors(selection.direction, home, from, context)?.into_iter();
         let mut page = NeighborPage { neighbors: Vec::new(), resume: None };
-        let (mut bytes, mut entering_is_fresh) = (0, false);
-        while let Some(place) = places.next() {
-            if place.side == Side::Entering && !entering_is_fresh {
-                entering_is_fresh = true;
-                let partitions = std::iter::once(&place).chain(places.as_slice());
-                self.freshen_those_here(partitions.map(|place| place.partition), context).await?;
+        let (mut bytes, mut incoming_is_fresh) = (0, false);
+        while let Some(cursor) = cursors.next() {
+            if cursor.side == Side::Incoming && !incoming_is_fresh {
+                incoming_is_fresh = true;
+                let partitions = std::iter::once(&cursor).chain(cursors.as_slice());
+                self.await_local_fresh(partitions.map(|cursor| cursor.partition), context).await?;
             }
-            let room =
+            let budget =
                 PageBudget { neighbors: limit - page.neighbors.len(), bytes: ANSWER_BYTES_MAX - bytes };
-            let found = self.neighbors_at(question, &place, room, terms_in(place.partition)).await?;
+            let found = self.neighbors_at(selection, &cursor, budget, context_for(cursor.partition)).await?;
             let more: usize = found.neighbors.iter().map(weight).sum();
             if !page.neighbors.is_empty() && bytes + more > ANSWER_BYTES_MAX + NEIGHBOR_BYTES_MAX {
-                // Another node's answer, which knew nothing of what is here already.
-                page.resume = Some(place);
+                // A remote node's page does not account for what this page already holds.
+                page.resume = Some(cursor);
                 return Ok(page);
             }
             bytes = (bytes + more).min(ANSWER_BYTES_MAX);
             page.neighbors.extend(found.neighbors);
             page.resume = found.resume;
             if page.resume.is_none() && (page.neighbors.len() >= limit || bytes == ANSWER_BYTES_MAX) {
-                page.resume = places.next();
+                page.resume = cursors.next();
                 return Ok(page);
             }
             if page.resume.is_some() {
@@ -226,8 +223,8 @@ impl Reads {
         Err(ClusterError::new(code, what))
     }
 
-    /// What there is to read, in order, from a place on.
-    fn places(
+    /// The cursors that remain to be read, in order.
+    fn cursors(
         &self,
         direction: Direction,
         home: PartitionId,
@@ -235,55 +232,55 @@ impl Reads {
         context: ReadContext<'_>,
     ) -> Result<Vec<NeighborCursor>, ClusterError> {
         let only = context.partition.filter(|_| context.forwarded);
-        let mut places = Vec::new();
+        let mut cursors = Vec::new();
         if direction != Direction::In && only.is_none_or(|only| only == home) {
-            places.push(NeighborCursor::start(Side::Leaving, home));
+            cursors.push(NeighborCursor::start(Side::Outgoing, home));
         }
         if direction != Direction::Out {
             let all = self.partitions().filter(|partition| only.is_none_or(|only| only == *partition));
-            places.extend(all.map(|partition| NeighborCursor::start(Side::Entering, partition)));
+            cursors.extend(all.map(|partition| NeighborCursor::start(Side::Incoming, partition)));
         }
-        let Some(from) = from else { return Ok(places) };
-        let Some(at) = places.iter().position(|place| place.is_of(&from)) else {
+        let Some(from) = from else { return Ok(cursors) };
+        let Some(at) = cursors.iter().position(|cursor| cursor.is_of(&from)) else {
             return Err(errors::malformed("the request's resume is a position of another request"));
         };
-        places.drain(..at);
-        places[0] = from;
-        Ok(places)
+        cursors.drain(..at);
+        cursors[0] = from;
+        Ok(cursors)
     }
 
-    /// The neighbours of one side in one partition, from a place on.
+    /// The neighbours of one direction in one partition, from a cursor on.
     async fn neighbors_at(
         &self,
-        question: NeighborQuery<'_>,
-        place: &NeighborCursor,
-        room: PageBudget,
+        selection: NeighborQuery<'_>,
+        cursor: &NeighborCursor,
+        budget: PageBudget,
         context: ReadContext<'_>,
     ) -> Result<NeighborPage, ClusterError> {
-        let partition = place.partition;
-        if !self.answers_here(partition, context)? {
-            let question = NeighborQuery { direction: place.side.direction(), ..question };
-            return remote::neighbors(self, question, place, room.neighbors, context).await;
+        let partition = cursor.partition;
+        if !self.serves_locally(partition, context)? {
+            let selection = NeighborQuery { direction: cursor.side.direction(), ..selection };
+            return remote::neighbors(self, selection, cursor, budget.neighbors, context).await;
         }
-        if place.side == Side::Leaving || matches!(context.freshness, Freshness::Session(_)) {
-            self.freshen(partition, context).await?;
+        if cursor.side == Side::Outgoing || matches!(context.freshness, Freshness::Session(_)) {
+            self.await_fresh(partition, context).await?;
         }
         let page = read::Page {
-            after: (!place.after.is_empty()).then(|| place.after.to_vec()),
-            bytes: room.bytes.max(1),
-            ..read::Page::first(room.neighbors)
+            after: (!cursor.after.is_empty()).then(|| cursor.after.to_vec()),
+            bytes: budget.bytes.max(1),
+            ..read::Page::first(budget.neighbors)
         };
-        let (reads, side, node) = (Arc::clone(&self.router.reads), place.side, question.node);
-        let label = question.label.map(str::to_owned);
+        let (reads, side, node) = (Arc::clone(&self.router.reads), cursor.side, selection.node);
+        let label = selection.label.map(str::to_owned);
         let found = blocking(move || match side {
-            Side::Leaving => reads.out_edges(partition, &node, label.as_deref(), &page),
-            Side::Entering => reads.in_edges(partition, &node, label.as_deref(), &page),
+            Side::Outgoing => reads.out_edges(partition, &node, label.as_deref(), &page),
+            Side::Incoming => reads.in_edges(partition, &node, label.as_deref(), &page),
         })
         .await?;
         let edges = self.visible_edges(found.items, context).await?;
         Ok(NeighborPage {
             neighbors: edges.into_iter().map(|edge| side.neighbor(edge)).collect(),
-            resume: found.resume.map(|after| NeighborCursor { after: after.into(), ..place.clone() }),
+            resume: found.resume.map(|after| NeighborCursor { after: after.into(), ..cursor.clone() }),
         })
     }
 }
@@ -295,10 +292,10 @@ struct PageBudget {
     bytes: usize,
 }
 
-/// The most that one neighbour has in a message.
+/// The maximum encoded size of a neighbour.
 const NEIGHBOR_BYTES_MAX: usize = LABEL_BYTES_MAX + EDGE_BYTES;
 
-/// No less than a neighbour has in a message: two CIDs, and what is around them.
+/// An upper bound of a neighbour's encoded size: its label, two CIDs and framing.
 fn weight(neighbor: &Neighbor) -> usize {
     neighbor.label.len() + EDGE_BYTES
 }
@@ -308,11 +305,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_comes_back_as_it_went_out() {
+    fn a_cursor_round_trips() {
         let after = Bytes::from_static(b"a row");
-        for side in [Side::Leaving, Side::Entering] {
-            let place = NeighborCursor { side, partition: PartitionId(258), after: after.clone() };
-            assert_eq!(NeighborCursor::from_bytes(&place.to_bytes()).unwrap(), Some(place));
+        for side in [Side::Outgoing, Side::Incoming] {
+            let cursor = NeighborCursor { side, partition: PartitionId(258), after: after.clone() };
+            assert_eq!(NeighborCursor::from_bytes(&cursor.to_bytes()).unwrap(), Some(cursor));
         }
         assert_eq!(NeighborCursor::from_bytes(&Bytes::new()).unwrap(), None);
         for nonsense in [&b"\x02\0\0\0\0"[..], b"\0\0\0\0", b"\x01"] {

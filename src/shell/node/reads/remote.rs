@@ -1,4 +1,4 @@
-//! Reads of partitions this node has no replica of: passed on, once, to a node that has one.
+//! Forwards reads of partitions without a local replica, once, to a node that has one.
 
 use bytes::Bytes;
 use kotoba_consensus::raft::Index;
@@ -30,7 +30,7 @@ use super::{
 };
 use crate::state::local::ScanFilter;
 
-/// Asks a node that has the partition: `$call` of the service that applications use.
+/// Calls `$call` of the client service on a node that has the partition.
 macro_rules! ask {
     ($reads:expr, $partition:expr, $call:ident, $request:expr) => {{
         let (router, request) = (&$reads.router, $request);
@@ -101,19 +101,19 @@ pub(super) async fn history(
 
 pub(super) async fn neighbors(
     reads: &Reads,
-    question: NeighborQuery<'_>,
-    place: &NeighborCursor,
+    selection: NeighborQuery<'_>,
+    cursor: &NeighborCursor,
     limit: usize,
     context: ReadContext<'_>,
 ) -> Result<NeighborPage, ClusterError> {
-    let partition = place.partition();
+    let partition = cursor.partition();
     let request = v1::NeighborsRequest {
-        cid: question.node.to_string(),
-        direction: direction_to_wire(question.direction).into(),
-        label: question.label.unwrap_or_default().to_owned(),
+        cid: selection.node.to_string(),
+        direction: direction_to_wire(selection.direction).into(),
+        label: selection.label.unwrap_or_default().to_owned(),
         options: Some(context.to_wire(partition)),
         limit: u32::try_from(limit).unwrap_or(u32::MAX),
-        resume: place.to_bytes(),
+        resume: cursor.to_bytes(),
     };
     let response = ask!(reads, partition, neighbors, &request)?;
     context.note_wire(response.staleness);
@@ -179,7 +179,7 @@ pub(super) async fn page(
     })
 }
 
-/// Runs what may read much from the disk where it does not hold up other requests.
+/// Runs a read that may block on the disk, without holding up other requests.
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ClusterError> + Send + 'static,
 ) -> Result<T, ClusterError> {

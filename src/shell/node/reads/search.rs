@@ -1,5 +1,5 @@
-//! Queries that name no entity: every partition is read, in the order of their numbers, and each in the order of its keys. So
-//! an answer that holds no more can say where the next one begins, to whichever node is asked then.
+//! Queries that name no entity. They scan the partitions in order, each in key order, so a full response can return a resume position that
+//! works on any node.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -26,12 +26,12 @@ use super::{
 };
 use crate::state::local::{LocalPage, ScanFilter};
 
-/// Where a search goes on.
+/// The resume position of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Position {
     layout: LayoutId,
     partition: PartitionId,
-    /// Behind this key; empty: from the partition's beginning.
+    /// The search resumes after this key; empty at the start of the partition.
     after: Bytes,
 }
 
@@ -64,11 +64,11 @@ impl Position {
     }
 }
 
-/// The beginning of the next partition, which is read while this one is being answered.
+/// Prefetches the first page of the next partition while the current one is processed.
 #[derive(Default)]
-struct Ahead(Option<(PartitionId, JoinSet<Result<LocalPage, ClusterError>>)>);
+struct Prefetch(Option<(PartitionId, JoinSet<Result<LocalPage, ClusterError>>)>);
 
-impl Ahead {
+impl Prefetch {
     fn begin(&mut self, reads: &Reads, query: &Query, partition: PartitionId) {
         if self.0.as_ref().is_some_and(|(begun, _)| *begun == partition) {
             return;
@@ -78,20 +78,20 @@ impl Ahead {
         self.0 = Some((partition, reading));
     }
 
-    /// What was read of a partition's beginning.
+    /// Takes the prefetched page of a partition.
     async fn take(&mut self, partition: PartitionId) -> Option<Result<LocalPage, ClusterError>> {
         let (_, mut reading) = self.0.take_if(|(begun, _)| *begun == partition)?;
-        // A task that failed is no loss: the same is read again.
+        // If the task has failed, the page is simply read again.
         reading.join_next().await?.ok()
     }
 }
 
-/// What one look at a partition gave.
+/// The result of one scan step in a partition.
 struct Part {
     found: Vec<Entity>,
-    /// More than fits was there: only so many of the page's entities may be looked at, to find what does.
+    /// The matches overflow the response: only this many of the page's entities may be scanned.
     overflows_at: Option<usize>,
-    /// Where the partition goes on.
+    /// The partition's resume key.
     after: Option<Bytes>,
 }
 
@@ -101,7 +101,7 @@ impl Reads {
         query: &Query,
         resume: &[u8],
         limit: usize,
-        patience: Option<Duration>,
+        time_limit: Option<Duration>,
         context: ReadContext<'_>,
     ) -> Result<QueryResult, ClusterError> {
         let limit = if limit == 0 { ANSWER_ENTITIES_MAX } else { limit.min(ANSWER_ENTITIES_MAX) };
@@ -112,35 +112,35 @@ impl Reads {
         if let Some(partition) = only.filter(|only| *only != at.partition) {
             at = Position { partition, after: Bytes::new(), ..at };
         }
-        let until = patience.map(|patience| Instant::now() + patience);
+        let until = time_limit.map(|time_limit| Instant::now() + time_limit);
         let concerned = partitions.into_iter().filter(|partition| match only {
             Some(only) => *partition == only,
             None => *partition >= at.partition,
         });
         let here = concerned.filter(|partition| self.router.routing.is_here(partition.group()));
         let mut fresh: BTreeSet<PartitionId> = here.insert_all();
-        self.freshen_those_here(fresh.iter().copied(), context).await?;
+        self.await_local_fresh(fresh.iter().copied(), context).await?;
 
         let last = only.map_or_else(|| self.partitions().last(), Some);
         let mut found = Matches { entities: Vec::new(), known: BTreeSet::new(), bytes: 0, limit };
-        let (mut size, mut ahead) = (PAGE_ENTITIES, Ahead::default());
+        let (mut size, mut prefetch) = (PAGE_ENTITIES, Prefetch::default());
         loop {
             // A replica may have come here meanwhile.
-            if self.answers_here(at.partition, context)? && fresh.insert(at.partition) {
-                self.freshen(at.partition, context).await?;
+            if self.serves_locally(at.partition, context)? && fresh.insert(at.partition) {
+                self.await_fresh(at.partition, context).await?;
             }
             let begun = match at.after.is_empty() && size == PAGE_ENTITIES {
-                true => ahead.take(at.partition).await.transpose()?,
+                true => prefetch.take(at.partition).await.transpose()?,
                 false => None,
             };
             let next = PartitionId(at.partition.0 + 1);
-            if only.is_none() && fresh.contains(&next) && self.answers_here(next, context)? {
-                ahead.begin(self, query, next);
+            if only.is_none() && fresh.contains(&next) && self.serves_locally(next, context)? {
+                prefetch.begin(self, query, next);
             }
             let part = self.part(query, &at, size, begun, &found, context).await?;
             match part.overflows_at {
                 Some(0) => return Ok(found.into_result(Some(&at))),
-                // What comes before is still wanted.
+                // The entities before the overflow are still needed.
                 Some(fitting) => {
                     size = fitting;
                     continue;
@@ -159,8 +159,7 @@ impl Reads {
         }
     }
 
-    /// What there is from a position on: in the next `size` entities where the partition is here, else as much as another
-    /// node's answer holds.
+    /// Scans from a position: the next `size` entities of a local partition, or one response's worth of a remote one.
     async fn part(
         &self,
         query: &Query,
@@ -171,13 +170,13 @@ impl Reads {
         context: ReadContext<'_>,
     ) -> Result<Part, ClusterError> {
         let Position { partition, after, .. } = at.clone();
-        if !self.answers_here(partition, context)? {
+        if !self.serves_locally(partition, context)? {
             let resume = if after.is_empty() { Bytes::new() } else { at.to_bytes() };
-            // Asked for one entity alone it would tell an edge without the node that it leaves.
+            // With a limit of one, the remote node would return an edge without its source.
             let least = if matches!(query, Query::ByLabel(_)) && !before.entities.is_empty() { 2 } else { 1 };
             let limit = before.limit.saturating_sub(before.entities.len()).max(least);
             let (mut found, resume) = remote::search(self, partition, query, resume, limit, context).await?;
-            // A node comes with each part of its edges.
+            // A node is repeated with each page of its edges.
             found.retain(|entity| !before.known.contains(&entity.cid));
             let fits = before.has_room_for(found.len(), bytes_of(&found));
             let overflows_at = (!before.entities.is_empty() && !fits).then_some(0);
@@ -185,7 +184,7 @@ impl Reads {
             return Ok(Part { found, overflows_at, after });
         }
         let page = match begun {
-            Some(page) => self.shown_page(partition, page, context).await?,
+            Some(page) => self.resolve_page(partition, page, context).await?,
             None => self.whole_page(partition, wanted(query), after, size, context).await?,
         };
         let (mut found, mut bytes) = (Vec::new(), 0);
@@ -198,14 +197,14 @@ impl Reads {
                 let is_known =
                     before.known.contains(source) || found.iter().any(|node: &Entity| node.cid == *source);
                 if !is_known && let Some(node) = self.router.reads.entity(partition, source)? {
-                    found.extend(self.shown(partition, vec![node], context).await?);
+                    found.extend(self.resolve_visibility(partition, vec![node], context).await?);
                 }
             }
             found.push(entity);
             bytes += bytes_of(&found[taken..]);
             if !before.has_room_for(found.len(), bytes) {
                 if at == 0 && before.entities.is_empty() {
-                    // One is always held, if need be without the node that it leaves.
+                    // Always return one entity, if necessary without its source.
                     let found = found.pop().into_iter().collect();
                     return Ok(Part { found, overflows_at: (size > 1).then_some(1), after: page.resume });
                 }
@@ -251,7 +250,7 @@ fn bytes_of(entities: &[Entity]) -> usize {
     entities.iter().map(size::of_entity).sum()
 }
 
-/// What a partition is scanned for.
+/// The scan filter for a query.
 fn wanted(query: &Query) -> ScanFilter {
     match query {
         Query::ByLabel(label) => ScanFilter::Label(label.clone()),

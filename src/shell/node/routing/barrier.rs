@@ -1,13 +1,11 @@
 //! Linearizable reads from any replica.
 //!
-//! A leader that confirmed its leadership by a round of heartbeats knows an index that every completed
-//! write lies at or below (ReadIndex, Raft thesis section 6.4). Any replica that has applied this
-//! index may answer. So a node asks the leader for the index only, and reads its own state. Where it has a
-//! replica, the consensus core asks, over the stream between the nodes.
+//! A leader that has confirmed its leadership with a heartbeat round knows an index at or above every completed write (ReadIndex, Raft
+//! thesis section 6.4). Any replica that has applied this index may serve the read. So a node gets only the index from the leader, and
+//! reads its own state. If it has a replica, the consensus core sends the request over the peer stream.
 //!
-//! Of groups it has no replica of, a node asks by a call. Questions to one node are never under way twice: what
-//! comes meanwhile waits and is asked together. (An answer to a question asked *before* a read began would not
-//! do: the read could miss a write completed in between.)
+//! For other groups the node makes an RPC. At most one is in flight per peer, and later reads are batched into the next. A read cannot
+//! share an RPC that was sent *before* it began: it could miss a write completed in between.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,25 +32,25 @@ use tokio::{
 use super::hints::{Route, Routing};
 use crate::handle::{NodeHandle, ReadUntil, of_request};
 
-/// How long one question to another node may take.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before asking again while nobody leads.
+/// The timeout of one ReadIndex request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The retry delay while there is no leader.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Finds indexes from which on a state answers linearizably.
+/// Read barriers: gets read indexes, and waits until they are applied.
 #[derive(Debug)]
 pub struct Barriers {
     handle: NodeHandle,
     routing: Arc<Routing>,
     channels: Arc<Channels>,
     deadline: Duration,
-    questions: Mutex<BTreeMap<PeerId, Questions>>,
+    requests: Mutex<BTreeMap<PeerId, PeerRequests>>,
 }
 
-/// Questions to one node.
+/// The ReadIndex requests that are queued for one peer.
 #[derive(Debug, Default)]
-struct Questions {
-    under_way: bool,
+struct PeerRequests {
+    in_flight: bool,
     waiting: Vec<(GroupId, oneshot::Sender<Option<Index>>)>,
 }
 
@@ -63,11 +61,10 @@ impl Barriers {
         channels: Arc<Channels>,
         deadline: Duration,
     ) -> Self {
-        Self { handle, routing, channels, deadline, questions: Mutex::default() }
+        Self { handle, routing, channels, deadline, requests: Mutex::default() }
     }
 
-    /// Returns once this node's state of the partition answers linearizably for everything
-    /// completed before the call. For partitions this node has a replica of.
+    /// Returns once the local replica of the partition reflects every write completed before the call. This node must have a replica.
     pub async fn fresh(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -90,18 +87,17 @@ impl Barriers {
         }
     }
 
-    /// How old this node's state of the partition may be. While somebody wants to know, the leader is asked now and
-    /// then, so that what is told is not much older than the state.
+    /// The staleness bound of the local replica. Calls trigger periodic ReadIndex requests, which keep the bound tight.
     pub(crate) fn staleness(&self, partition: PartitionId) -> Staleness {
         let group = partition.group();
         let Some(hint) = self.handle.hint(group) else { return Staleness::default() };
         let (staleness, ask) = hint.staleness();
         if ask {
             let handle = self.handle.clone();
-            // The answer is noted where it arrives; without one the age goes on growing.
+            // The driver records the result. Without one, the age keeps growing.
             kotoba_runtime::spawn(async move {
-                let question = handle.read(group, ReadMode::Index, ReadUntil::Confirmed);
-                drop(timeout(QUESTION_TIMEOUT, question).await);
+                let request = handle.read(group, ReadMode::Index, ReadUntil::Confirmed);
+                drop(timeout(REQUEST_TIMEOUT, request).await);
             });
         }
         staleness
@@ -155,18 +151,18 @@ impl Barriers {
     ) -> Result<Index, ClusterError> {
         let mut leaders = self.handle.shared.changes.subscribe();
         for attempt in 0.. {
-            if let Some(failure) = self.routing.dead_end(group) {
+            if let Some(failure) = self.routing.permanent_failure(group) {
                 return Err(failure);
             }
             leaders.mark_unchanged();
-            let question = async {
+            let request = async {
                 if self.routing.is_here(group) {
                     self.handle.read(group, mode, goal).await.ok()
                 } else {
                     self.ask(group, attempt, &mut leaders).await
                 }
             };
-            if let Ok(Some(index)) = timeout(left(until), question).await {
+            if let Ok(Some(index)) = timeout(left(until), request).await {
                 return Ok(index);
             }
             if Instant::now() + PAUSE >= until {
@@ -181,8 +177,7 @@ impl Barriers {
         Err(ClusterError::NoLeader)
     }
 
-    /// Asks whoever is believed to lead a group that this node has no replica of; `None` where that node does
-    /// not, or did not answer.
+    /// Gets a read index from the presumed leader of a group without a local replica. `None` if that node does not lead or respond.
     async fn ask(
         self: &Arc<Self>,
         group: GroupId,
@@ -212,38 +207,38 @@ impl Barriers {
 
     fn enqueue(self: &Arc<Self>, peer: PeerId, group: GroupId) -> oneshot::Receiver<Option<Index>> {
         let (reply, answer) = oneshot::channel();
-        let mut all = self.questions();
-        let questions = all.entry(peer).or_default();
-        questions.waiting.push((group, reply));
-        if !questions.under_way {
-            questions.under_way = true;
-            kotoba_runtime::spawn(Arc::clone(self).ask_all(peer));
+        let mut all = self.requests();
+        let requests = all.entry(peer).or_default();
+        requests.waiting.push((group, reply));
+        if !requests.in_flight {
+            requests.in_flight = true;
+            kotoba_runtime::spawn(Arc::clone(self).send_batches(peer));
         }
         answer
     }
 
-    /// Asks one node question after question while any wait.
-    async fn ask_all(self: Arc<Self>, peer: PeerId) {
+    /// Sends batches to one peer until its queue is empty.
+    async fn send_batches(self: Arc<Self>, peer: PeerId) {
         loop {
             let waiting = {
-                let mut all = self.questions();
-                let Some(questions) = all.get_mut(&peer) else { return };
-                if questions.waiting.is_empty() {
+                let mut all = self.requests();
+                let Some(requests) = all.get_mut(&peer) else { return };
+                if requests.waiting.is_empty() {
                     all.remove(&peer);
                     return;
                 }
-                std::mem::take(&mut questions.waiting)
+                std::mem::take(&mut requests.waiting)
             };
             let groups: BTreeSet<GroupId> = waiting.iter().map(|&(group, _)| group).insert_all();
-            let indexes = self.ask_peer(peer, &groups).await.unwrap_or_default();
+            let indexes = self.send_batch(peer, &groups).await.unwrap_or_default();
             for (group, reply) in waiting {
-                // Who stopped waiting does not want it.
+                // The caller may have stopped waiting.
                 let _ = reply.send(indexes.get(&group).copied());
             }
         }
     }
 
-    async fn ask_peer(
+    async fn send_batch(
         &self,
         peer: PeerId,
         groups: &BTreeSet<GroupId>,
@@ -251,10 +246,10 @@ impl Barriers {
         let address = self.routing.address(peer).ok_or(ClusterError::NoLeader)?;
         let request = ConfirmRequest { groups: groups.iter().map(|group| group.0).collect() };
         let mut client = self.channels.reads(&address)?;
-        let answer = match timeout(QUESTION_TIMEOUT, client.confirm(request)).await {
+        let answer = match timeout(REQUEST_TIMEOUT, client.confirm(request)).await {
             Ok(answer) => answer.map_err(|status| errors::of_status(&status))?,
             Err(_) => {
-                let what = format!("the node at {address} did not answer within {QUESTION_TIMEOUT:?}");
+                let what = format!("the node at {address} did not answer within {REQUEST_TIMEOUT:?}");
                 return Err(ClusterError::new(ErrorCode::Network, what));
             }
         };
@@ -275,7 +270,7 @@ impl Barriers {
         indexes
     }
 
-    fn questions(&self) -> MutexGuard<'_, BTreeMap<PeerId, Questions>> {
-        self.questions.lock().expect("no holder of this lock panics")
+    fn requests(&self) -> MutexGuard<'_, BTreeMap<PeerId, PeerRequests>> {
+        self.requests.lock().expect("no holder of this lock panics")
     }
 }

@@ -62,7 +62,7 @@ impl Router {
         self.handle.shared.peer
     }
 
-    /// The node to ask about a partition, which may be this one.
+    /// The node to send a partition's request to, which may be this one.
     pub fn leader_of(&self, partition: PartitionId, attempt: u32) -> Option<PeerId> {
         match self.route(partition.group(), attempt) {
             Route::Here => Some(self.peer()),

@@ -1,8 +1,7 @@
-//! Where a request for a group goes.
+//! Leader hints, which decide where a group's requests are sent.
 //!
-//! Everything here is a hint: the partition map says who holds replicas, the driver's hints say who
-//! leads the groups this node takes part in, and answers of other nodes say it for the rest. A
-//! wrong hint costs a hop, never correctness: only the group's leader can commit.
+//! The partition map lists the replicas. The driver's hints name the leaders of local groups, and other nodes' responses those of the rest.
+//! A wrong hint costs a hop, never correctness: only the group's leader can commit.
 
 use std::{
     collections::BTreeMap,
@@ -23,15 +22,15 @@ pub enum Route {
     Here,
     /// That node leads it, or may know who does.
     Peer(PeerId),
-    /// Nobody is known to lead: an election is under way.
+    /// No leader is known: an election is in progress.
     Nobody,
 }
 
-/// Who leads what, as far as this node knows.
+/// This node's view of the groups' leaders.
 #[derive(Debug)]
 pub struct Routing {
     pub(crate) handle: NodeHandle,
-    /// Leaders of groups this node has no replica of, learnt from answers.
+    /// The leaders of groups without a local replica, learnt from responses.
     learnt: Mutex<BTreeMap<GroupId, PeerId>>,
 }
 
@@ -58,8 +57,7 @@ impl Routing {
         self.handle.database.registers()
     }
 
-    /// This node's replica of the group, while it is in service. One that is not, or has not received its
-    /// state yet, counts for nothing: its requests go to other nodes, as if it were not there.
+    /// The local replica of the group, if it is in service and has received its state. Otherwise requests are routed as if there were none.
     fn own(&self, group: GroupId) -> Option<Arc<GroupHint>> {
         self.handle.hint(group).filter(|hint| hint.fault().is_none() && hint.applied() > Index::ZERO)
     }
@@ -69,7 +67,7 @@ impl Routing {
         self.own(group).is_some()
     }
 
-    /// Whether the group goes on without the replica here, whose disk is full, hung or slow.
+    /// Whether the group continues without the local replica, whose disk is full, hung or slow.
     pub(crate) fn is_stalled(&self, group: GroupId) -> bool {
         (self.is_disk_slow() && !self.leads(group) && !self.replicas(group).is_empty())
             || (self.is_disk_full() && self.is_led_elsewhere(group))
@@ -80,8 +78,9 @@ impl Routing {
         matches!(shared.health.borrow().sick.get(&shared.peer), Some(Sickness::SlowDisk | Sickness::HungDisk))
     }
 
-    /// This node's replica, if it can tell who leads. One that cannot write answers no leader, which then hibernates without it.
-    fn informed(&self, group: GroupId) -> Option<Arc<GroupHint>> {
+    /// The local replica, if its leader hint is usable. One that cannot write does not respond to its leader, which then hibernates without
+    /// it.
+    fn usable_hint(&self, group: GroupId) -> Option<Arc<GroupHint>> {
         self.own(group)
             .filter(|hint| hint.leader().is_some() || !(self.is_disk_slow() || self.is_disk_full()))
     }
@@ -95,38 +94,37 @@ impl Routing {
         self.is_here(group) && !self.is_stalled(group)
     }
 
-    /// How much of the group's log this node has applied, where it has a replica.
+    /// The applied index of the local replica, if there is one.
     pub fn applied(&self, group: GroupId) -> Option<Index> {
         Some(self.handle.hint(group)?.applied())
     }
 
-    /// Why this node's replica of the group is out of service, where it is.
+    /// Why the local replica of the group is out of service, if it is.
     pub fn fault(&self, group: GroupId) -> Option<ClusterError> {
         Some(self.handle.hint(group)?.fault()?.error(group))
     }
 
-    /// Why nobody can answer for the group: this node's replica is out of service, and no other node
-    /// has one. Waiting would not help.
-    pub(crate) fn dead_end(&self, group: GroupId) -> Option<ClusterError> {
+    /// The error if the group's only replica is local and out of service, so that retrying cannot help.
+    pub(crate) fn permanent_failure(&self, group: GroupId) -> Option<ClusterError> {
         self.fault(group).filter(|_| self.replicas(group).is_empty())
     }
 
-    /// Whether this node believes to lead the group.
+    /// Whether this node believes that it leads the group.
     pub fn leads(&self, group: GroupId) -> bool {
         self.own(group).is_some_and(|hint| hint.leads())
     }
 
     /// The node believed to lead the group.
     pub fn leader(&self, group: GroupId) -> Option<PeerId> {
-        match self.informed(group) {
+        match self.usable_hint(group) {
             Some(hint) if hint.leads() => Some(self.shared().peer),
             Some(hint) => hint.leader(),
-            None => self.heard_of(group),
+            None => self.remote_leader(group),
         }
     }
 
-    /// The leader of a group whose state is not here. A witness follows it all the same.
-    fn heard_of(&self, group: GroupId) -> Option<PeerId> {
+    /// The leader of a group whose state is not here. A local witness still knows it.
+    fn remote_leader(&self, group: GroupId) -> Option<PeerId> {
         let witness = self.shared().peer.is_witness_of(group).then(|| self.handle.hint(group)?.leader());
         witness.flatten().or_else(|| self.learnt().get(&group).copied())
     }
@@ -139,19 +137,18 @@ impl Routing {
     /// Where to send the given attempt (counted from 0) of a request.
     pub fn route(&self, group: GroupId, attempt: u32) -> Route {
         let own = self.shared().peer;
-        if let Some(hint) = self.informed(group) {
+        if let Some(hint) = self.usable_hint(group) {
             return match hint.leader() {
                 _ if hint.leads() => Route::Here,
-                // The hint's two halves are read apart: a leader that is this node but does not
-                // lead has just stepped down.
+                // The hint's leader and role are read separately. If it names this node without the role, the node has just stepped down.
                 Some(peer) if peer != own => Route::Peer(peer),
                 Some(_) | None => Route::Nobody,
             };
         }
-        let heard_of = self.heard_of(group);
+        let remote_leader = self.remote_leader(group);
         let is_silent = |peer: &PeerId| self.shared().health.borrow().silent.contains(peer);
         // Every second attempt distrusts what was learnt: the node may be gone.
-        if let (Some(peer), 0) = (heard_of.filter(|peer| !is_silent(peer)), attempt % 2) {
+        if let (Some(peer), 0) = (remote_leader.filter(|peer| !is_silent(peer)), attempt % 2) {
             return Route::Peer(peer);
         }
         let mut others = self.replicas(group);
@@ -159,8 +156,8 @@ impl Routing {
             others.retain(|peer| !is_silent(peer));
         }
         others.sort_by_key(|peer| !self.shared().health.borrow().is_fit(*peer));
-        // Where every second attempt is taken, the rest must still reach all replicas.
-        let turn = if heard_of.is_some_and(|peer| !is_silent(&peer)) { attempt / 2 } else { attempt };
+        // If the hint takes every second attempt, the rest must still reach all replicas.
+        let turn = if remote_leader.is_some_and(|peer| !is_silent(&peer)) { attempt / 2 } else { attempt };
         match others.len() {
             0 => Route::Nobody,
             count => Route::Peer(others[turn as usize % count]),
@@ -180,9 +177,9 @@ impl Routing {
             .collect()
     }
 
-    /// Remembers what another node said about the leader of a group.
+    /// Records a leader hint from another node.
     pub fn learn(&self, group: GroupId, leader_address: &str) {
-        if leader_address.is_empty() || self.informed(group).is_some() {
+        if leader_address.is_empty() || self.usable_hint(group).is_some() {
             return;
         }
         let meta = self.meta();
@@ -192,14 +189,14 @@ impl Routing {
         }
     }
 
-    /// Remembers a node that answered as the leader of a group.
+    /// Records a node that responded as the leader of a group.
     pub fn trust(&self, group: GroupId, peer: PeerId) {
-        if self.informed(group).is_none() {
+        if self.usable_hint(group).is_none() {
             self.learnt().insert(group, peer);
         }
     }
 
-    /// A node did not answer as the leader of a group, to a caller that makes only first attempts: guesses the next replica.
+    /// Guesses the next replica after a node has refused as non-leader. It is for callers that make only first attempts.
     pub fn try_next(&self, group: GroupId, refused: PeerId) {
         if self.route(group, 0) != Route::Peer(refused) {
             return;
@@ -212,7 +209,7 @@ impl Routing {
         }
     }
 
-    /// Forgets a leader that did not answer as one.
+    /// Drops the hint for a node that did not respond as the leader.
     pub fn distrust(&self, group: GroupId, peer: PeerId) {
         let mut learnt = self.learnt();
         if learnt.get(&group) == Some(&peer) {
@@ -225,12 +222,12 @@ impl Routing {
         self.meta().members.get(&peer).map(|member| member.address.clone())
     }
 
-    /// `HOST:PORT` of the node believed to lead the group; empty where nobody is.
+    /// `HOST:PORT` of the group's presumed leader; empty if there is none.
     pub fn leader_address(&self, group: GroupId) -> String {
         self.leader(group).and_then(|peer| self.address(peer)).unwrap_or_default()
     }
 
-    /// The group's term as this node knows it; 0 where it has no replica.
+    /// The group's term as this node knows it; 0 without a local replica.
     pub fn term(&self, group: GroupId) -> u64 {
         self.handle.hint(group).map_or(0, |hint| hint.term().0)
     }

@@ -17,7 +17,7 @@ use crate::handle::timestamp_age::Refresh;
 /// A request to the node's transactions.
 #[derive(Debug)]
 pub enum TransactionHook {
-    /// Learn how far the oracle has issued timestamps.
+    /// Fetch the oracle's latest timestamp.
     LearnTimestamp,
     /// The same, but only if that is quick. It never fails.
     RefreshTimestamp,
@@ -31,21 +31,21 @@ pub enum TransactionHook {
 pub type Reply = oneshot::Sender<Result<(), ClusterError>>;
 
 impl Router {
-    /// Returns once this node's replica can serve a linearizable read of `concern`.
+    /// Returns once this node's replica can serve a linearizable read of `scope`.
     ///
     /// A transaction is acknowledged when its primary has committed it, and may then still have intents in other partitions.
     pub(crate) async fn fresh(
         &self,
         partition: PartitionId,
         mode: ReadMode,
-        concern: ReadScope<'_>,
+        scope: ReadScope<'_>,
     ) -> Result<Index, ClusterError> {
         let index = self.barriers.fresh(partition, mode).await?;
-        let holders = self.reads.holders(partition, concern)?;
+        let holders = self.reads.holders(partition, scope)?;
         if holders.is_empty() {
             return Ok(index);
         }
-        // In a box: a read's future is copied several times, and few reads need this part.
+        // Boxed, because a read's future is copied several times, and few reads need this part.
         Box::pin(async {
             self.hook(TransactionHook::Finish(partition, holders)).await?;
             self.barriers.fresh(partition, mode).await

@@ -1,9 +1,7 @@
-//! What never changes about entities, but cannot be told from their CID.
+//! Caches of immutable facts about entities that do not follow from their CIDs.
 //!
-//! A node's partition follows from its CID. An edge lives with its source, a version with its
-//! entity: their partitions have to be learnt, and so has the node that an edge enters. None of this
-//! ever changes, so what is remembered is never stale; the memory is bounded, and what was forgotten
-//! is asked again.
+//! A node's partition follows from its CID. An edge is stored with its source and a version with its entity, so their partitions must be
+//! looked up, as must an edge's target. These facts never change, so the caches are never stale. An evicted entry is looked up again.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,14 +13,14 @@ use kotoba_graph::Cid;
 use kotoba_placement::PartitionId;
 
 /// The partitions of entities and versions.
-pub(crate) type Locations = Remembered<PartitionId>;
+pub(crate) type Locations = FifoCache<PartitionId>;
 
-/// The nodes that edges enter.
-pub(crate) type Targets = Remembered<Cid>;
+/// The target nodes of edges.
+pub(crate) type Targets = FifoCache<Cid>;
 
-/// A bounded memory of facts by the CID of what they are about; the oldest is forgotten first.
+/// A bounded cache by CID, with FIFO eviction.
 #[derive(Debug)]
-pub(crate) struct Remembered<T>(Mutex<Known<T>>);
+pub(crate) struct FifoCache<T>(Mutex<Known<T>>);
 
 #[derive(Debug)]
 struct Known<T> {
@@ -30,19 +28,17 @@ struct Known<T> {
     order: VecDeque<Cid>,
 }
 
-impl<T> Default for Remembered<T> {
+impl<T> Default for FifoCache<T> {
     fn default() -> Self {
         Self(Mutex::new(Known { facts: BTreeMap::new(), order: VecDeque::new() }))
     }
 }
 
-impl<T: Copy> Remembered<T> {
-    /// The fact, if remembered.
+impl<T: Copy> FifoCache<T> {
     pub(crate) fn get(&self, cid: &Cid) -> Option<T> {
         self.known().facts.get(cid).copied()
     }
 
-    /// Remembers a fact.
     pub(crate) fn remember(&self, cid: Cid, fact: T) {
         let mut known = self.known();
         if known.facts.insert(cid, fact).is_some() {

@@ -1,7 +1,7 @@
-//! Where a request goes: any node takes any request.
+//! Request routing: any node accepts any request.
 //!
-//! The router finds the partition of an entity, and the nodes that can answer for it. It holds no state a request
-//! depends on; what it remembers are hints (`hints`) and facts that never change (`locations`).
+//! The router finds an entity's partition, and the nodes that can serve it. No request depends on its state, which consists of hints
+//! (`hints`) and immutable facts (`locations`).
 
 pub(crate) mod barrier;
 mod cluster;
@@ -59,7 +59,7 @@ pub struct Router {
 }
 
 impl Router {
-    /// Whether the cluster may have transactions although this node knows no such level: it does not hold the level down.
+    /// Whether the cluster may have transactions although this node has not seen that level: the node supports it.
     pub fn may_have_missed_transactions(&self) -> bool {
         let needed = FeatureLevel::TRANSACTIONS;
         self.handle.shared.level() < needed && self.peers.offered_level() >= needed
@@ -123,13 +123,13 @@ impl Router {
             .transpose()
     }
 
-    /// Has another node propose an entry. The wire names the partition by its global group id, less one.
+    /// Forwards an entry to another node, which proposes it. The wire names the partition by its global group id minus one.
     pub fn forward(&self, peer: PeerId, partition: PartitionId, entry: Bytes, responder: ForwardResponder) {
         self.peers.forward_with(peer, self.handle.layout.group(partition.group()).0 - 1, entry, responder);
     }
 
-    /// Like [`Routing::route`], but guesses no node that is away while others are there: a call to a silent machine takes its
-    /// whole time-out, and a transaction makes many.
+    /// Like [`Routing::route`], but prefers connected nodes when it guesses: a call to an unresponsive machine takes its whole timeout, and
+    /// a transaction makes many.
     pub fn route(&self, group: GroupId, attempt: u32) -> Route {
         let route = self.routing.route(group, attempt);
         let Route::Peer(guess) = route else { return route };
@@ -165,8 +165,8 @@ impl Router {
         }
     }
 
-    /// Adds to an answer what helps the client to route the next request.
-    pub(crate) fn sign(&self, response: &mut ClientResponse) {
+    /// Adds the map epoch and the leader's address to a response, for the client's next request.
+    pub(crate) fn add_routing_hints(&self, response: &mut ClientResponse) {
         let meta = self.routing.meta();
         self.handle.database.learn_timestamp(kotoba_txn::Timestamp(response.number));
         response.map_epoch = meta.map.epoch;
@@ -179,7 +179,7 @@ impl Router {
     }
 
     /// # Errors
-    /// Where the cluster has no such partition.
+    /// If the cluster has no such partition.
     pub fn checked_partition(&self, partition: u32) -> Result<PartitionId, ClusterError> {
         let count = self.routing.meta().map.partition_count;
         if partition < count {
@@ -189,9 +189,8 @@ impl Router {
         Err(ClusterError::new(ErrorCode::NotFound, what))
     }
 
-    /// Generations of the living nodes among `cids`, all of one partition, linearizably; 0 for one
-    /// that does not live.
-    pub(crate) async fn living(
+    /// Reads the generations of `cids`, all of one partition, linearizably; 0 for a node that is not live.
+    pub(crate) async fn live_generations(
         &self,
         partition: PartitionId,
         cids: Vec<Cid>,
@@ -207,13 +206,13 @@ impl Router {
         Ok(self.lookup(partition, &cids, Vec::new(), options).await?.generations)
     }
 
-    /// The same where there are transactions: see [`target_life`](kotoba_graph::single::target_life).
+    /// Like [`Self::live_generations`], for a cluster with transactions: see [`target_life`](kotoba_graph::single::target_life).
     pub async fn target_lives(
         &self,
         partition: PartitionId,
         targets: Vec<(Cid, u64)>,
     ) -> Result<Vec<u64>, ClusterError> {
-        let (cids, numbers): (Vec<_>, _) = targets.iter().copied().unzip();
+        let (cids, timestamps): (Vec<_>, _) = targets.iter().copied().unzip();
         if self.routing.keeps_up(partition.group()) {
             self.fresh(partition, ReadMode::Index, ReadScope::Lives(&cids)).await?;
             return self
@@ -222,7 +221,7 @@ impl Router {
                 .and_then(|found| self.learn_clock(partition).map(|()| found));
         }
         let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
-        Ok(self.lookup(partition, &cids, numbers, options).await?.generations)
+        Ok(self.lookup(partition, &cids, timestamps, options).await?.generations)
     }
 
     /// Makes this node's next writes follow what a local replica has applied, so that no edge gets a lower timestamp than its target.
@@ -230,17 +229,17 @@ impl Router {
         self.reads.clock(partition).map(|clock| self.handle.database.learn_timestamp(clock))
     }
 
-    /// Asks another node for the generations of living nodes: as many as were asked for.
+    /// Gets the generations of live nodes from another node, one for each CID.
     pub(crate) async fn lookup(
         &self,
         partition: PartitionId,
         cids: &[Cid],
-        numbers: Vec<u64>,
+        timestamps: Vec<u64>,
         options: ReadOptions,
     ) -> Result<LookupResponse, ClusterError> {
         let wanted = cids.len();
         let texts: Vec<String> = cids.iter().map(ToString::to_string).collect();
-        let request = LookupRequest { partition: partition.0, cids: texts, numbers, options: Some(options) };
+        let request = LookupRequest { partition: partition.0, cids: texts, numbers: timestamps, options: Some(options) };
         let found = self
             .ask(partition, |address| {
                 let (client, request) = (self.channels.reads(&address), request.clone());
@@ -264,8 +263,8 @@ impl Router {
         Err(ClusterError::new(ErrorCode::Internal, what))
     }
 
-    /// Asks a node that has a replica of the partition, the leader first, until one answers.
-    pub async fn ask<T, F, A>(&self, partition: PartitionId, question: F) -> Result<T, ClusterError>
+    /// Tries the partition's replicas, the leader first, until one responds.
+    pub async fn ask<T, F, A>(&self, partition: PartitionId, call_at: F) -> Result<T, ClusterError>
     where
         F: Fn(String) -> A,
         A: Future<Output = Result<T, ClusterError>>,
@@ -276,12 +275,12 @@ impl Router {
         let mut last = self.routing.fault(group).unwrap_or(ClusterError::NoLeader);
         for attempt in 0..attempts {
             let Route::Peer(peer) = self.routing.route(group, attempt) else { continue };
-            // Any replica answers, so a sick one would otherwise be asked for ever.
+            // Any replica can respond, so a sick one would otherwise be used for ever.
             if !self.handle.shared.health.borrow().is_fit(peer) {
                 self.routing.distrust(group, peer);
             }
             let Some(address) = self.routing.address(peer) else { continue };
-            match self.unless_silent(peer, Box::pin(question(address))).await {
+            match self.unless_silent(peer, Box::pin(call_at(address))).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) if errors::is_transient(&error) => {
                     self.routing.distrust(group, peer);
@@ -293,21 +292,20 @@ impl Router {
         Err(last)
     }
 
-    /// The partition that holds an entity or block; `None` only after every partition said no,
-    /// linearizably.
+    /// The partition that holds an entity or block. `None` only after a linearizable miss in every partition.
     pub(crate) async fn locate(self: &Arc<Self>, cid: Cid) -> Result<Option<PartitionId>, ClusterError> {
         if let Some(partition) =
             self.locations.get(&cid).map_or_else(|| self.locate_here(&cid), |known| Ok(Some(known)))?
         {
             return Ok(Some(partition));
         }
-        let mut questions = JoinSet::new();
+        let mut lookups = JoinSet::new();
         for partition in self.routing.partitions() {
             let router = Arc::clone(self);
-            questions.spawn(async move { (partition, router.block(partition, cid).await) });
+            lookups.spawn(async move { (partition, router.block(partition, cid).await) });
         }
         let mut failure = None;
-        while let Some(answer) = questions.join_next().await {
+        while let Some(answer) = lookups.join_next().await {
             match answer {
                 Ok((partition, Ok(Some(_)))) => {
                     self.locations.remember(cid, partition);
@@ -329,7 +327,7 @@ impl Router {
         }
     }
 
-    /// Looks at this node's own replicas, however old their state: where something is never changes.
+    /// Searches the local replicas, however stale they are: locations never change.
     pub(crate) fn locate_here(&self, cid: &Cid) -> Result<Option<PartitionId>, ClusterError> {
         for partition in self.routing.partitions() {
             if self.routing.is_here(partition.group()) && self.reads.holds(partition, cid)? {
@@ -340,8 +338,7 @@ impl Router {
         Ok(None)
     }
 
-    /// Where an edge is and the node it enters; `None` only after every partition said, linearizably, that
-    /// it has nothing with this CID. The partition of `hint` is asked first.
+    /// An edge's partition and target. `None` only after a linearizable miss in every partition. The partition `hint` is tried first.
     pub(crate) async fn find_edge(
         self: &Arc<Self>,
         edge: Cid,
@@ -374,7 +371,7 @@ impl Router {
         Ok(Some(EdgePlace { partition, target }))
     }
 
-    /// Why there is no node with this CID, where an edge or a version has it.
+    /// The error for a CID that was expected to be a node's, if it is an edge's or a version's.
     pub(crate) async fn why_no_node(
         self: &Arc<Self>,
         cid: Cid,
@@ -430,12 +427,11 @@ impl Router {
     }
 }
 
-/// Where an edge is and where it goes.
+/// An edge's partition and target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EdgePlace {
-    /// The partition that holds it.
     pub(crate) partition: PartitionId,
-    /// The node it enters and that node's partition; `None` where the CID is not an edge's.
+    /// The target node and its partition; `None` if the CID is not an edge's.
     pub(crate) target: Option<(Cid, PartitionId)>,
 }
 

@@ -1,8 +1,8 @@
-//! The first states of a new node's groups.
+//! Creates the initial states of a new node's groups.
 //!
-//! They begin at *genesis*: as if a snapshot at index 1, term 1 had been installed, with the first members and an empty
-//! graph; or with the graph of a backup, at the positions it was saved at. A file says when all of that is durable; from
-//! then on a group that is missing from the log was lost, and is never begun a second time.
+//! Groups start at *genesis*, as if a snapshot at index 1, term 1 with the first members and an empty graph had been installed. A restored
+//! group starts with the backup's graph at its saved position. A marker file records that all of this is durable. After that, a group
+//! missing from the log counts as lost, and is never created again.
 
 use std::path::Path;
 
@@ -20,24 +20,24 @@ use crate::data_dir::{
     unwritable,
 };
 
-/// Where every group begins.
+/// The initial position of every group.
 pub(crate) const GENESIS: Position = Position::new(Index(1), Term(1));
-/// The file that says that every group's first state is durable.
+/// The marker file for durable initial states.
 const STARTED: &str = "started";
 
-/// Whether a data directory has the first states of its groups.
+/// Whether a data directory has the initial states of its groups.
 ///
 /// # Errors
-/// Where it cannot be read.
-pub(crate) fn is_there(data_dir: &Path) -> Result<bool, ClusterError> {
+/// If it cannot be read.
+pub(crate) fn is_marked(data_dir: &Path) -> Result<bool, ClusterError> {
     let path = data_dir.join(STARTED);
     fs::exists(&path).map_err(|error| unwritable(&path, &error))
 }
 
-/// Says so, durably.
+/// Writes the marker file durably.
 ///
 /// # Errors
-/// Where it cannot be written.
+/// If it cannot be written.
 pub(crate) fn mark(data_dir: &Path) -> Result<(), ClusterError> {
     let path = data_dir.join(STARTED);
     let written = File::create(&path).and_then(|file| file.sync_all());
@@ -45,20 +45,20 @@ pub(crate) fn mark(data_dir: &Path) -> Result<(), ClusterError> {
     synced.map_err(|error| unwritable(&path, &error))
 }
 
-/// Fills a partition with nothing.
+/// Creates an empty partition.
 ///
 /// # Errors
-/// Where it cannot be written.
+/// If it cannot be written.
 pub(crate) fn empty<S: GraphStore>(store: &S, partition: PartitionId) -> Result<Position, ClusterError> {
     GraphMachine::create(store, partition.group(), GENESIS)?;
     Ok(GENESIS)
 }
 
-/// Makes the first state of every group of a new node durable: in the store, then in the log. `fill` creates that of a
-/// partition, and says which position it is at.
+/// Makes the initial state of every group of a new node durable: in the store, then in the log. `fill` creates a partition's state and
+/// returns its position.
 ///
 /// # Errors
-/// Where either cannot be written, or a partition cannot be filled.
+/// If either cannot be written, or a partition cannot be filled.
 pub(crate) fn begin<S: GraphStore>(
     store: &S,
     writer: &mut WalWriter<OsDisk>,
@@ -77,7 +77,7 @@ pub(crate) fn begin<S: GraphStore>(
             let configuration = first.state().desired(group).expect("the map has every group it names");
             SnapshotMeta { position, configuration }
         } else {
-            // A new replica in the place of a lost one knows nothing: it is sent everything.
+            // A replica that replaces a lost one starts empty, and gets everything from its leader.
             SnapshotMeta::default()
         };
         let hard_state = HardState { term: start.position.term, ..HardState::default() };

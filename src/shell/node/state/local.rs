@@ -1,7 +1,7 @@
-//! What this node's own replicas say, at whatever index they are.
+//! Reads of this node's replicas at their current applied index.
 //!
-//! The boundary to the graph store: everything above it speaks of partitions and entities, and
-//! decides itself how fresh a replica must be before it is asked.
+//! This is the boundary to the graph store. The layers above it work with partitions and entities, and ensure freshness themselves before
+//! they read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,8 +25,7 @@ use kotoba_placement::{PartitionId, database::LayoutId};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Holder, Timestamp};
 
-/// Reads of this node's replicas. Point reads take microseconds; the others may read much and are
-/// called where blocking is allowed.
+/// Reads of this node's replicas. Point reads take microseconds. The others may scan, and must be called where blocking is allowed.
 pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     /// The reads of another layout on the same store.
     fn of_layout(&self, id: LayoutId) -> Arc<dyn LocalReads>;
@@ -42,11 +41,11 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
 
     /// The current version of an entity by its identity, deleted or not.
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError>;
-    /// Generations of nodes; 0 for one that does not live.
+    /// The generations of nodes; 0 for one that is not live.
     fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError>;
-    /// What writers of edges have to know of their targets: see [`target_life`](kotoba_graph::single::target_life).
+    /// The generations of edge targets, for edge writes: see [`target_life`](kotoba_graph::single::target_life).
     fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError>;
-    /// For each life that a node of this partition has begun whether it goes on.
+    /// For each generation that a node of this partition has started, whether it is still live.
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError>;
     /// Whether the partition holds a block or entity with this CID.
     fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError>;
@@ -57,14 +56,14 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         cid: &Cid,
         truncated: IfTruncated,
     ) -> Result<Option<Bytes>, ClusterError>;
-    /// A page of an entity's versions after the oldest `skip`; `None` where there is no such entity.
+    /// A page of an entity's versions after the oldest `skip`, or `None` if there is no such entity.
     fn history(
         &self,
         partition: PartitionId,
         cid: &Cid,
         skip: u64,
     ) -> Result<Option<HistoryPage<kotoba_rpc::types::Version>>, ClusterError>;
-    /// A page of the undeleted edges that leave a node which lives, whatever became of their targets.
+    /// A page of the undeleted outgoing edges of a live node, whatever the state of their targets.
     fn out_edges(
         &self,
         partition: PartitionId,
@@ -72,7 +71,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         label: Option<&str>,
         page: &Page,
     ) -> Result<PageOf<LocalEdge>, ClusterError>;
-    /// A page of the undeleted edges of this partition that enter a node and whose sources live.
+    /// A page of a node's undeleted incoming edges in this partition whose sources are live.
     fn in_edges(
         &self,
         partition: PartitionId,
@@ -80,8 +79,8 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         label: Option<&str>,
         page: &Page,
     ) -> Result<PageOf<LocalEdge>, ClusterError>;
-    /// Undeleted entities that are wanted in order of their keys, from behind `resume` on. Where they are few a page may have
-    /// none and not be the last.
+    /// Undeleted entities that match the filter, in key order after `resume`. If matches are sparse, a page may be empty without being the
+    /// last.
     fn page(
         &self,
         partition: PartitionId,
@@ -89,19 +88,19 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         resume: &[u8],
         limit: usize,
     ) -> Result<LocalPage, ClusterError>;
-    /// What a transaction sees.
+    /// A transaction's snapshot read.
     fn look(
         &self,
         partition: PartitionId,
-        look: &ReadRequest<&ReadOp>,
+        request: &ReadRequest<&ReadOp>,
         quota: Quota<'_>,
     ) -> Result<ReadResponse, ClusterError>;
-    /// Whether it is known from memory that a look would find nothing, and meet nobody.
-    fn finds_nothing(&self, _partition: PartitionId, _question: &ReadOp, _timestamp: Timestamp) -> bool {
+    /// Whether in-memory summaries prove that a read would find no version and no intent.
+    fn finds_nothing(&self, _partition: PartitionId, _op: &ReadOp, _timestamp: Timestamp) -> bool {
         false
     }
     /// Whether a small read, or [`Self::is_unchanged`], may still take long.
-    fn may_scan_long(&self, _partition: PartitionId, _question: Option<&ReadOp>) -> bool {
+    fn may_scan_long(&self, _partition: PartitionId, _op: Option<&ReadOp>) -> bool {
         false
     }
     /// Whether it is known from memory that an admitted reader meets no intent, and finds no version from a timestamp on.
@@ -135,7 +134,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn versions_written(&self) -> u64 {
         0
     }
-    /// About how many nodes or edges have a label, where that can be told.
+    /// An estimate of the nodes or edges with a label, if one is available.
     fn estimate(&self, _partition: PartitionId, _kind: Kind, _label: &str) -> Option<u64> {
         None
     }
@@ -168,9 +167,9 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn holders(
         &self,
         partition: PartitionId,
-        concern: ReadScope<'_>,
+        scope: ReadScope<'_>,
     ) -> Result<BTreeSet<Holder>, ClusterError>;
-    /// What transactions have left.
+    /// The locks and records that transactions have left in the partition.
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError>;
     /// The partition's clock.
     fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError>;
@@ -181,20 +180,20 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
 /// The snapshots that a backup can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupFormat {
-    /// Those of release 0.1. They have no timestamps, so no version may be newer than `latest`.
+    /// Snapshots of release 0.1. They have no timestamps, so no version may be newer than `latest`.
     First { latest: Timestamp },
-    /// Those of any feature level up to this one.
+    /// Snapshots of any feature level up to this one.
     UpTo(FeatureLevel),
 }
 
-/// Which entities a scan is for.
+/// The entities that a scan selects.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ScanFilter {
-    /// All that live.
+    /// All live entities.
     All,
     /// All nodes, or all edges.
     Kind(Kind),
-    /// Those with a property of this value.
+    /// Entities with this property value.
     Property { name: String, value: Value },
     /// Edges of this label.
     Label(String),
@@ -202,7 +201,7 @@ pub enum ScanFilter {
     Keys(BTreeSet<String>),
 }
 
-/// A snapshot, piece by piece. Reading the next one may take as long as a disk does.
+/// The frames of a snapshot. Getting the next one may block on the disk.
 pub type Frames = Box<dyn Iterator<Item = Result<Bytes, ClusterError>> + Send>;
 
 /// An entity as its partition holds it.
@@ -216,14 +215,14 @@ pub struct LocalEntity {
     pub(crate) kind: LocalKind,
 }
 
-/// What only one kind of entity has.
+/// The fields specific to nodes or edges.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum LocalKind {
     Node { key: Option<String> },
     Edge { label: String, ends: Ends },
 }
 
-/// The two ends of an edge and the lives of theirs it belongs to.
+/// An edge's endpoints, and their generations to which it belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ends {
     pub(crate) source: Cid,
@@ -240,11 +239,11 @@ pub struct LocalEdge {
     pub(crate) ends: Ends,
 }
 
-/// A part of a partition.
+/// A page of a partition scan.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocalPage {
     pub(crate) entities: Vec<LocalEntity>,
-    /// Of those that have any, where all or all of a kind are wanted.
+    /// The marks of the entities that have any. Filled only for `All` and `Kind` scans.
     pub(crate) marks: BTreeMap<Cid, Marks>,
     /// Where the next page begins; `None` after the last one.
     pub(crate) resume: Option<Bytes>,

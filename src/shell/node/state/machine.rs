@@ -27,10 +27,10 @@ fn row_key(group: GroupId) -> Vec<u8> {
     key
 }
 
-/// The meta group's state as the store holds it; none before genesis.
+/// The meta group's stored state, or `None` before genesis.
 ///
 /// # Errors
-/// Where the store fails or the row does not decode.
+/// If the store fails or the row does not decode.
 pub(crate) fn stored_meta(view: &impl ReadView) -> Result<Option<MetaGroup>, StoreError> {
     let Some(row) = view.get(&row_key(GroupId::META))? else { return Ok(None) };
     MetaGroup::decode(&row).map(Some).map_err(|_| StoreError::Damaged("the meta group's state"))
@@ -45,7 +45,7 @@ pub(crate) fn stored_control(
     ControlState::decode(&row).map(Some).map_err(|_| StoreError::Damaged("a control group's state"))
 }
 
-/// Gives a new group its first state, which is the same at all founders. Returns its digest and seal.
+/// Creates a new group's initial state, which is the same on all founders. Returns its digest and seal.
 pub(crate) fn found<S: GraphStore>(
     store: &S,
     group: GroupId,
@@ -77,10 +77,10 @@ pub(crate) fn stored_groups(view: &dyn ReadView) -> Vec<GroupId> {
     std::iter::successors(first_from(0), |group| first_from(group.0.checked_add(1)?)).collect()
 }
 
-/// Gives the meta group its first state.
+/// Creates the meta group's initial state.
 ///
 /// # Errors
-/// Where the store fails.
+/// If the store fails.
 pub(crate) fn create_meta<S: GraphStore>(
     store: &S,
     state: &MetaGroup,
@@ -110,16 +110,16 @@ fn commit_row<S: GraphStore>(
 /// under its own log after a crash.
 ///
 /// # Errors
-/// Where the store fails: some rows may be left.
+/// If the store fails: some rows may be left.
 pub(crate) fn remove<S: GraphStore>(store: &S, group: GroupId) -> Result<bool, StoreError> {
     let rows = KeyRange::prefix(&graph::group_prefix(group));
     let mut is_empty = true;
-    let looked = store.scan(&rows, Order::Ascending, &mut |_, _| {
+    let scanned = store.scan(&rows, Order::Ascending, &mut |_, _| {
         is_empty = false;
         ControlFlow::Break(())
     });
-    // What cannot be read has to go as well.
-    if is_empty && looked.is_ok() {
+    // Unreadable rows must be deleted too.
+    if is_empty && scanned.is_ok() {
         return Ok(false);
     }
     store.end_group(group)?;
@@ -129,7 +129,7 @@ pub(crate) fn remove<S: GraphStore>(store: &S, group: GroupId) -> Result<bool, S
 /// Removes a group's state durably, while the node starts.
 ///
 /// # Errors
-/// Where the store fails or has no room.
+/// If the store fails or the disk is full.
 pub(crate) fn forget<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     if remove(store, group)? { store.persist() } else { Ok(()) }
 }
@@ -147,10 +147,10 @@ enum Kind {
 }
 
 impl<S: GraphStore> Machine<S> {
-    /// Takes up a group where the store left it.
+    /// Opens a group's state machine from the store.
     ///
     /// # Errors
-    /// Where the store fails or has no complete state of the group.
+    /// If the store fails or has no complete state of the group.
     pub(crate) fn open(group: GroupId, store: S) -> Result<Self, StoreError> {
         let kind = if group == GroupId::META {
             let applied = graph::applied(&store, group)?.ok_or(StoreError::NoState(group.0))?;
@@ -166,14 +166,14 @@ impl<S: GraphStore> Machine<S> {
         Ok(Self { store, kind })
     }
 
-    /// Remembers living nodes together with other machines.
+    /// Shares the cache of live nodes with other machines.
     pub(crate) fn remember_in(&mut self, nodes: &Arc<SharedLiveNodes>) {
         if let Kind::Graph(machine) = &mut self.kind {
             machine.remember_in(Arc::clone(nodes));
         }
     }
 
-    /// State digest behind the last entry applied.
+    /// The state digest after the last applied entry.
     pub(crate) fn digest(&self) -> u128 {
         match &self.kind {
             Kind::Graph(machine) => machine.digest(),
@@ -181,7 +181,7 @@ impl<S: GraphStore> Machine<S> {
         }
     }
 
-    /// The clock of transactions there.
+    /// The partition clock after the last applied entry.
     pub(crate) fn clock(&self) -> Timestamp {
         match &self.kind {
             Kind::Graph(machine) => machine.clock(),
@@ -189,7 +189,7 @@ impl<S: GraphStore> Machine<S> {
         }
     }
 
-    /// The meta group's state, where this is it.
+    /// The meta state, if this is the meta group.
     pub(crate) fn meta(&self) -> Option<&MetaGroup> {
         match &self.kind {
             Kind::Graph(_) | Kind::Control { .. } => None,
@@ -214,15 +214,15 @@ impl<S: GraphStore> Machine<S> {
         }
     }
 
-    /// Applies entries until the first verification marker or the end. Returns how many, and what
-    /// came of them. `tell` hears the outcomes, in order; they are void after an error.
+    /// Applies entries up to the first verification marker or the end. Returns their count and the batch's result. `on_outcome` receives
+    /// the outcomes in order; they are void after an error.
     ///
     /// # Errors
-    /// Where the store fails, or there is a gap before the entries.
+    /// If the store fails, or there is a gap before the entries.
     pub(crate) fn apply(
         &mut self,
         entries: &[Entry],
-        mut tell: impl FnMut(Index, AppliedOutcome),
+        mut on_outcome: impl FnMut(Index, AppliedOutcome),
     ) -> Result<(usize, Batch), StoreError> {
         let applied = match &self.kind {
             Kind::Graph(machine) => machine.applied().index,
@@ -232,12 +232,12 @@ impl<S: GraphStore> Machine<S> {
             return Err(StoreError::Damaged("a state that lacks entries before those to be applied"));
         }
         match &mut self.kind {
-            Kind::Graph(machine) => apply_graph(machine, &self.store, entries, tell),
+            Kind::Graph(machine) => apply_graph(machine, &self.store, entries, on_outcome),
             Kind::Control { group, state, applied, digest } => {
                 for entry in &entries[entries.partition_point(|entry| entry.index <= applied.index)..] {
                     *applied = entry.position();
                     if LevelCommand::decode(command_of(entry)).is_ok_and(|command| state.apply(command)) {
-                        tell(entry.index, AppliedOutcome::Meta(Ok(MetaOutcome::Done)));
+                        on_outcome(entry.index, AppliedOutcome::Meta(Ok(MetaOutcome::Done)));
                     }
                 }
                 *digest = commit_row(&self.store, *group, state.encode(), *applied)?;
@@ -253,14 +253,13 @@ impl<S: GraphStore> Machine<S> {
                     if entry.kind == EntryKind::Normal
                         && let Some(outcome) = state.apply(&entry.payload)
                     {
-                        tell(entry.index, AppliedOutcome::Meta(outcome));
+                        on_outcome(entry.index, AppliedOutcome::Meta(outcome));
                         has_outcome = true;
                     }
                 }
                 *digest = commit_row(&self.store, GroupId::META, state.encode(), *applied)?;
                 batch.digest = *digest;
-                // Which replicas this node has must not be forgotten once they have voted, nor who may log on, nor which
-                // rules hold.
+                // The node's replicas must be durable before they vote. Users and rules must not be lost in a crash either.
                 batch.must_persist = *state.state() != before
                     || state.registers().version() != registers
                     || state.level() != level;
@@ -280,14 +279,14 @@ fn apply_graph<S: GraphStore>(
     machine: &mut GraphMachine,
     store: &S,
     entries: &[Entry],
-    mut tell: impl FnMut(Index, AppliedOutcome),
+    mut on_outcome: impl FnMut(Index, AppliedOutcome),
 ) -> Result<(usize, Batch), StoreError> {
     let (group, from) = (machine.group(), machine.applied().index);
     let skipped = entries.partition_point(|entry| entry.index <= from);
     let commands = entries[skipped..].iter().map(|entry| (entry.index, entry.term, command_of(entry)));
     let (mut done, mut verify) = (skipped, None);
-    machine.apply_each(store, commands, bound!(BATCH_ROWS_MAX, 16), |index, told| {
-        if let (Some(commit_ts), Some(entry)) = (commit_timestamp(&told), entries.get(done)) {
+    machine.apply_each(store, commands, bound!(BATCH_ROWS_MAX, 16), |index, result| {
+        if let (Some(commit_ts), Some(entry)) = (commit_timestamp(&result), entries.get(done)) {
             probe::trace(Event::Applied {
                 group,
                 index,
@@ -296,11 +295,11 @@ fn apply_graph<S: GraphStore>(
             });
         }
         done += 1;
-        match told {
-            ApplyResult::Operation(outcome, report) => tell(index, AppliedOutcome::Graph(outcome, report)),
-            ApplyResult::Transaction(answer) => tell(index, AppliedOutcome::Transaction(answer)),
+        match result {
+            ApplyResult::Operation(outcome, report) => on_outcome(index, AppliedOutcome::Graph(outcome, report)),
+            ApplyResult::Transaction(answer) => on_outcome(index, AppliedOutcome::Transaction(answer)),
             ApplyResult::Verify(id) => {
-                tell(index, AppliedOutcome::Verify);
+                on_outcome(index, AppliedOutcome::Verify);
                 verify = Some((index, id));
             }
             ApplyResult::Nothing => {}
@@ -318,8 +317,8 @@ fn apply_graph<S: GraphStore>(
     ))
 }
 
-fn commit_timestamp(told: &ApplyResult) -> Option<Timestamp> {
-    match told {
+fn commit_timestamp(result: &ApplyResult) -> Option<Timestamp> {
+    match result {
         ApplyResult::Operation(Ok(_), report) => Some(report.number),
         ApplyResult::Transaction(Ok(
             Outcome::Committed(at) | Outcome::Decided(Some(at)) | Outcome::Imported(_, at),
@@ -353,7 +352,7 @@ mod tests {
         store.commit(batch).unwrap();
         store.persist().unwrap();
         forget(&store, group).unwrap();
-        // What the file holds now, and no more.
+        // Copy only what has reached the file.
         std::fs::copy(directory.path().join("graph.redb"), crashed.path().join("graph.redb")).unwrap();
         let store = RedbStore::open(crashed.path(), 1 << 20).unwrap();
         assert!(graph::applied(&store, group).unwrap().is_none());

@@ -1,4 +1,5 @@
-//! A second copy of the meta group's state, from feature level 10. A node that loses its graph store still knows which of its logs count.
+//! A second copy of the meta group's state, from feature level 10. A node that loses its graph store still knows which of its logs are
+//! valid.
 //!
 //! The file has the state's bytes and their CRC-32. It is written before the node acts on a new map, so it is current or missing.
 
@@ -16,7 +17,7 @@ const NAME: &str = "map";
 #[derive(Debug)]
 pub(crate) struct MapFile {
     data_dir: PathBuf,
-    /// The epoch of the map and the version of the registers that it has.
+    /// The map epoch and the registers' version in the file.
     written: Option<(u64, u64)>,
 }
 
@@ -41,7 +42,7 @@ impl MapFile {
             return Ok(());
         }
         let (path, state) = (self.data_dir.join(NAME), meta.encode());
-        // In place: the store has the state while this copy is torn.
+        // Overwrite in place: the store has the state while this copy is torn.
         let written = fs::patiently(|| File::create(&path)).and_then(|mut file| {
             file.write_all(&[&state[..], &crc32fast::hash(&state).to_le_bytes()].concat())
                 .and_then(|()| file.sync_all())

@@ -1,4 +1,4 @@
-//! The states of a node's groups: applied to, read, sent and received as snapshots.
+//! The state machines of a node's groups: applying entries, local reads, and Raft snapshots.
 
 pub(crate) mod applier;
 pub(crate) mod first_state;

@@ -1,10 +1,9 @@
-//! Snapshots on disk: built from views of the state, sent and stored in chunks, installed.
+//! Raft snapshot files: building them from store views, transferring them in chunks, and installing them.
 //!
-//! Two threads per node do all of it in order, apart from the driver loop and the applier: one builds and checks whole
-//! snapshots, which may take long, the other reads and stores their chunks, and reads uncached log entries.
-//! A snapshot being received is one file under
-//! the name of its group and position. Its last chunk is reported stored only when all of it was found sound and is on
-//! disk: what the log counts on from then on must be installable, also after a crash.
+//! Two threads per node run these jobs in order, apart from the driver loop and the applier. The builder builds and verifies whole
+//! snapshots, which may take long. The worker reads and stores chunks, and reads uncached log entries. An incoming snapshot is one file,
+//! named after its group and position. Its last chunk is reported stored only once the whole file is verified and durable: the log relies
+//! on it from then on, so it must be installable even after a crash.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +32,6 @@ use kotoba_store::graph_store::{GraphStore, ReadView, StoreError};
 use super::NodeLogReader;
 use crate::data_dir::unwritable;
 
-/// Where it is told what became of snapshots.
 pub(crate) type Report = Box<dyn Fn(SnapshotEvent) + Send>;
 
 /// A snapshot whose chunks have all been written.
@@ -45,29 +43,29 @@ pub(crate) struct Received {
     bytes: u64,
 }
 
-/// Something for the builder of snapshots to do.
+/// A job for the snapshot builder.
 #[derive(Debug)]
 pub(crate) enum BuildJob<V> {
     /// Build a snapshot of a group from a view.
     Build { group: GroupId, view: V },
-    /// Every chunk of a snapshot arrived: find out whether it can be installed, and make it durable.
+    /// Verify a fully received snapshot, and make it durable.
     Check(Received),
-    /// A snapshot that was built here may be damaged: it was of no use to another node. If it is, it is removed.
+    /// Verify a locally built snapshot that another node could not use, and remove it if it is damaged.
     Inspect { group: GroupId, id: SnapshotId },
-    /// Remove the snapshots of a group whose replica has ended here.
+    /// Remove the snapshots of a removed replica.
     Forget { group: GroupId },
     /// Remove all built snapshots, and the received ones that are not ahead of their replicas. They may hold erased data.
     Scrub { applied: Vec<(GroupId, Index)>, reply: tokio::sync::oneshot::Sender<bool> },
 }
 
-/// Something for the snapshot worker to do.
+/// A job for the snapshot worker.
 #[derive(Debug)]
 pub(crate) enum SnapshotJob {
     /// Read a chunk for a peer.
     ReadChunk { group: GroupId, peer: PeerId, to: ReplicaId, chunk: Box<SnapshotChunk> },
     /// Store chunks that arrived.
     Store { group: GroupId, batch: ChunkBatch },
-    /// Remove what there is of a group whose replica has ended here.
+    /// Remove the remaining files of a removed replica.
     Forget { group: GroupId },
     /// Read entries that are no longer cached.
     ReadEntries { plan: Box<ReadPlan>, purpose: ReadPurpose },
@@ -80,15 +78,15 @@ pub(crate) enum SnapshotEvent {
     Built { group: GroupId, built: Option<BuiltSnapshot> },
     /// A received file has this length, or is unusable. A complete one is verified and durable.
     Stored { group: GroupId, transfer: TransferId, length: Option<u64> },
-    /// Every chunk of a snapshot arrived: it is to be checked.
+    /// All chunks of a snapshot have arrived, so it must be verified.
     Complete(Received),
-    /// A snapshot is asked for from its beginning once more: it is to be inspected.
-    Doubted { group: GroupId, id: SnapshotId },
+    /// A snapshot was requested from offset 0 again, so it may be damaged.
+    Suspect { group: GroupId, id: SnapshotId },
     /// A chunk was read, or its snapshot is gone.
     ChunkRead { group: GroupId, peer: PeerId, bytes: Option<Bytes> },
     /// Entries were read.
     EntriesRead { group: GroupId, purpose: ReadPurpose, entries: Result<Vec<Entry>, ReadError> },
-    /// There are no snapshots of the group any more.
+    /// All snapshot files of the group are removed.
     Forgotten(GroupId),
 }
 
@@ -111,12 +109,11 @@ pub(crate) struct SnapshotBuilder {
 }
 
 impl SnapshotBuilder {
-    /// A builder into the directory of a worker that is open.
+    /// The directory must be that of an open worker.
     pub(crate) fn new(dir: PathBuf, worker: Outbox<SnapshotJob>, report: Report) -> Self {
         Self { dir, built: HashMap::default(), next_id: 0, worker, report }
     }
 
-    /// Does one job.
     pub(crate) fn run<V: ReadView>(&mut self, job: BuildJob<V>) {
         match job {
             BuildJob::Build { group, view } => self.build(group, view),
@@ -130,14 +127,14 @@ impl SnapshotBuilder {
             }
             BuildJob::Forget { group } => {
                 self.built.remove(&group);
-                // Behind everything that was built. A worker that is gone has nothing to remove.
+                // The job is queued after all builds. A stopped worker has nothing to remove.
                 let _ = self.worker.send(SnapshotJob::Forget { group });
             }
         }
     }
 
     fn scrub(&mut self, applied: &[(GroupId, Index)]) -> io::Result<()> {
-        // Whoever asks for a part of one hears that it is gone.
+        // A later request for a chunk finds the snapshot gone.
         self.built.clear();
         for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
@@ -163,14 +160,14 @@ impl SnapshotBuilder {
         let built = match write_snapshot(view, group, &path) {
             Ok((index, bytes)) => {
                 let before = self.built.insert(group, id);
-                // Chunks of the one before may still be asked for; they count as lost.
+                // Chunks of the previous snapshot may still be requested. They count as lost.
                 before.map(|id| fs::remove_file(self.dir.join(built_name(group, id))));
                 tracing::info!(%group, %index, bytes, "built a snapshot");
                 Some(BuiltSnapshot { id, index, bytes })
             }
             Err(problem) => {
                 tracing::warn!(%group, "cannot build a snapshot: {problem}");
-                // A disk that is full needs the room. Where the file was never made there is nothing to remove.
+                // Free the space, since the disk may be full. The file may not exist.
                 let _ = fs::remove_file(&path);
                 None
             }
@@ -179,7 +176,6 @@ impl SnapshotBuilder {
     }
 
     fn report(&self, event: SnapshotEvent) {
-        // A driver that is gone needs no reports.
         (self.report)(event);
     }
 
@@ -199,30 +195,30 @@ impl SnapshotBuilder {
         if let Err(error) = read_whole(&path, group) {
             tracing::warn!(%group, path = %path.display(), "a snapshot is built again, because it is damaged: {error}");
             self.built.remove(&group);
-            // Whoever asks for a part of it hears that it is gone. One that stays would be found here again.
+            // A later request for a chunk finds the snapshot gone. If the file stayed, it would be inspected again.
             let _ = fs::remove_file(&path);
         }
     }
 }
 
-/// Does the other snapshot jobs of a node.
+/// Reads and stores snapshot chunks, and reads uncached log entries.
 pub(crate) struct SnapshotWorker {
     dir: PathBuf,
-    /// The snapshot each replica was sent the beginning of last.
+    /// The snapshot whose first chunk was last sent to each replica.
     begun: BTreeMap<(GroupId, ReplicaId), SnapshotId>,
     reader: NodeLogReader,
     report: Report,
 }
 
 impl SnapshotWorker {
-    /// A worker over `dir`, which is created where it is missing. Snapshots that were built in an
-    /// earlier life are of no use and removed; received ones stay until they are installed.
+    /// Opens a worker on `dir`, creating it if necessary. Snapshots built before the restart are removed. Received ones stay until they are
+    /// installed.
     ///
     /// # Errors
-    /// Where the directory cannot be used.
+    /// If the directory cannot be used.
     pub(crate) fn open(dir: PathBuf, reader: NodeLogReader, report: Report) -> io::Result<Self> {
         fs::create_dir_all(&dir)?;
-        // Its name too: the log will count on what was received here.
+        // Sync the parent directory too: the log will rely on snapshots received here.
         if let Some(parent) = dir.parent() {
             File::open(parent)?.sync_all()?;
         }
@@ -235,7 +231,6 @@ impl SnapshotWorker {
         Ok(Self { dir, begun: BTreeMap::new(), reader, report })
     }
 
-    /// Does one job.
     pub(crate) fn run(&mut self, job: SnapshotJob) {
         match job {
             SnapshotJob::ReadChunk { group, peer, to, chunk } => self.read_chunk(group, peer, to, &chunk),
@@ -246,14 +241,13 @@ impl SnapshotWorker {
     }
 
     fn report(&self, event: SnapshotEvent) {
-        // A driver that is gone needs no reports.
         (self.report)(event);
     }
 
     fn read_chunk(&mut self, group: GroupId, peer: PeerId, to: ReplicaId, chunk: &SnapshotChunk) {
         let id = chunk.snapshot.id;
         if chunk.offset == 0 && self.begun.insert((group, to), id) == Some(id) {
-            self.report(SnapshotEvent::Doubted { group, id });
+            self.report(SnapshotEvent::Suspect { group, id });
         }
         let path = self.dir.join(built_name(group, id));
         let bytes = read_at(&path, chunk.offset, chunk.length).inspect_err(|error| {
@@ -264,7 +258,7 @@ impl SnapshotWorker {
 
     fn store(&self, group: GroupId, ChunkBatch { transfer, position, whole, offset, chunks }: ChunkBatch) {
         let path = self.dir.join(received_name(group, position));
-        // One that was begun before is never finished. If it cannot be removed, the transfer is repeated.
+        // An earlier partial transfer is never resumed. If it cannot be removed, this transfer is repeated.
         let cleared = if offset == 0 { self.remove(&format!("received-{}-", group.0)) } else { Ok(()) };
         let write = |at, chunk: &Bytes| write_at(&path, at, chunk).map(|()| at + chunk.len() as u64);
         let length = cleared.and_then(|()| chunks.iter().try_fold(offset, write)).inspect_err(|error| {
@@ -282,14 +276,14 @@ impl SnapshotWorker {
         self.begun.retain(|(begun, _), _| *begun != group);
         for kind in ["built", "received"] {
             if let Err(error) = self.remove(&format!("{kind}-{}-", group.0)) {
-                // They cost room and nothing else: their names are of positions that come once.
+                // The files only waste space: their names contain positions, which never recur.
                 tracing::warn!(%group, "snapshots that nobody needs cannot be removed: {error}");
             }
         }
         self.report(SnapshotEvent::Forgotten(group));
     }
 
-    /// Removes files whose names begin so.
+    /// Removes the files whose names have this prefix.
     fn remove(&self, prefix: &str) -> io::Result<()> {
         for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
@@ -313,7 +307,7 @@ fn graph_applied(view: &impl ReadView, group: GroupId) -> Result<Index, StoreErr
     Ok(kotoba_graph::applied(view, group)?.ok_or(StoreError::NoState(group.0))?.position.index)
 }
 
-/// Writes a group's state as `view` shows it. Returns its log index and how many bytes it takes.
+/// Writes a group's state in `view` to a file. Returns its log index and its size in bytes.
 pub(crate) fn write_snapshot<V: ReadView>(
     view: V,
     group: GroupId,
@@ -359,7 +353,7 @@ fn read_whole(path: &Path, group: GroupId) -> Result<Position, ImportError> {
     Ok(snapshot::check(group, &mut file)?.position)
 }
 
-/// Makes a snapshot that arrived durable, if it is what the leader said.
+/// Makes a received snapshot durable, if it is intact and has the position that the leader announced.
 fn accept(path: &Path, group: GroupId, position: Position) -> Result<(), ImportError> {
     if read_whole(path, group)? != position {
         return Err(ImportError::Damaged(OTHER_POSITION));
@@ -373,10 +367,10 @@ fn accept(path: &Path, group: GroupId, position: Position) -> Result<(), ImportE
 
 const OTHER_POSITION: &str = "it is of another position than the leader said";
 
-/// Puts a received snapshot in the place of a group's state. The file must stay until the store is persisted.
+/// Replaces a group's state with a received snapshot. The file must stay until the store is persisted.
 ///
 /// # Errors
-/// Where the file or the store cannot be used.
+/// If the file or the store cannot be used.
 pub(crate) fn import<S: GraphStore>(
     store: &S,
     group: GroupId,
@@ -392,8 +386,8 @@ pub(crate) fn import<S: GraphStore>(
     Ok(())
 }
 
-/// Installs snapshots whose installation a crash interrupted: the log has them, the store not yet. A group whose
-/// snapshot is of no use remains behind its log, and is out of service for that; the others are not.
+/// Finishes the snapshot installations that a crash interrupted: the log has them, but the store does not. A group whose snapshot is
+/// unusable stays behind its log, and only that group goes out of service.
 pub(crate) fn finish_installs<S: GraphStore>(
     store: &S,
     recovery: &Recovery,

@@ -1,4 +1,4 @@
-//! This node's replicas as the graph store holds them.
+//! [`LocalReads`] on the graph store.
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
@@ -28,13 +28,12 @@ use super::local::{
     BackupFormat, Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, LocalReads, ScanFilter,
 };
 
-/// Rows that a scan looks at before whoever asked can call it off: some 50 ms.
-const ROWS_AT_A_TIME: usize = 65_536;
-/// Bytes of properties that are read at a time. In an answer they take more: what does not fit is read again.
+/// Rows that a scan examines before the caller can cancel it: about 50 ms.
+const SCAN_ROWS_MAX: usize = 65_536;
+/// Bytes of properties read at a time. They grow in a response, and what does not fit is read again.
 const READ_BYTES_MAX: usize = ANSWER_BYTES_MAX / 8 * 7;
 
-/// Reads from a graph store. A replica may leave this node at any moment: where its rows are gone nothing is
-/// "not found", but has to be asked of another node.
+/// A replica may leave this node at any time. Once its rows are gone, reads fail and go to another node, instead of reporting "not found".
 pub(crate) struct StoredReads<S> {
     store: CachingStore<S>,
     layout: LayoutId,
@@ -56,21 +55,21 @@ impl<S: GraphStore> StoredReads<S> {
         self.layout.group(partition.group())
     }
 
-    /// Reads rows of one moment. Also a single row needs that: a snapshot may be installed while it is looked for.
-    fn at_once<T>(
+    /// Reads from one consistent view. Even a single row needs that, because a snapshot may be installed during the lookup.
+    fn with_view<T>(
         &self,
         partition: PartitionId,
         read: impl FnOnce(&S::View) -> Result<T, StoreError>,
     ) -> Result<T, ClusterError> {
         let view = self.store.group_view(self.group(partition));
         read(&view)
-            .and_then(|found| whole(&view, self.group(partition)).map(|()| found))
+            .and_then(|found| check_complete(&view, self.group(partition)).map(|()| found))
             .map_err(failed(partition))
     }
 }
 
-/// Whether there is a state of the partition, all of it.
-fn whole(view: &impl ReadView, group: GroupId) -> Result<(), StoreError> {
+/// Fails unless the partition's state is complete.
+fn check_complete(view: &impl ReadView, group: GroupId) -> Result<(), StoreError> {
     graph::applied(view, group)?.map(|_| ()).ok_or(StoreError::NoState(group.0))
 }
 
@@ -80,11 +79,11 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn copy_page(&self, partition: PartitionId, request: &PageRequest) -> Result<PageReply, ClusterError> {
-        self.at_once(partition, |view| copy::read_page(view, self.group(partition), request))
+        self.with_view(partition, |view| copy::read_page(view, self.group(partition), request))
     }
 
     fn oldest_pin(&self, partition: PartitionId) -> Result<Option<LayoutId>, ClusterError> {
-        self.at_once(partition, |view| copy::oldest_pin(view, self.group(partition)))
+        self.with_view(partition, |view| copy::oldest_pin(view, self.group(partition)))
     }
 
     fn export_state(&self, group: GroupId) -> Result<Frames, ClusterError> {
@@ -92,32 +91,32 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError> {
-        let entity = self.at_once(partition, |view| read::entity(view, self.group(partition), *cid))?;
+        let entity = self.with_view(partition, |view| read::entity(view, self.group(partition), *cid))?;
         Ok(entity.map(LocalEntity::from))
     }
 
     fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError> {
-        self.at_once(partition, |view| {
+        self.with_view(partition, |view| {
             let living = |cid: &Cid| read::living_generation(view, self.group(partition), *cid);
             cids.iter().map(|cid| Ok(living(cid)?.map_or(0, |generation| generation.0))).collect()
         })
     }
 
     fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
-        self.at_once(partition, |view| {
-            let life = |&(node, number)| {
-                graph::single::target_life(view, self.group(partition), node, kotoba_txn::Timestamp(number))
+        self.with_view(partition, |view| {
+            let generation = |&(node, timestamp)| {
+                graph::single::target_life(view, self.group(partition), node, kotoba_txn::Timestamp(timestamp))
             };
-            targets.iter().map(|target| Ok(life(target)?.0)).collect()
+            targets.iter().map(|target| Ok(generation(target)?.0)).collect()
         })
     }
 
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
-        self.at_once(partition, |view| read::which_live(view, self.group(partition), lives))
+        self.with_view(partition, |view| read::which_live(view, self.group(partition), lives))
     }
 
     fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError> {
-        self.at_once(partition, |view| read::contains(view, self.group(partition), *cid))
+        self.with_view(partition, |view| read::contains(view, self.group(partition), *cid))
     }
 
     fn block(
@@ -126,7 +125,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         cid: &Cid,
         truncated: IfTruncated,
     ) -> Result<Option<Bytes>, ClusterError> {
-        self.at_once(partition, |view| read::block_or(view, self.group(partition), *cid, truncated))
+        self.with_view(partition, |view| read::block_or(view, self.group(partition), *cid, truncated))
     }
 
     fn history(
@@ -137,7 +136,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     ) -> Result<Option<HistoryPage<Version>>, ClusterError> {
         let page =
             |view: &S::View| read::history_page(view, self.group(partition), *cid, skip, READ_BYTES_MAX);
-        Ok(self.at_once(partition, page)?.map(|HistoryPage { versions, total }| HistoryPage {
+        Ok(self.with_view(partition, page)?.map(|HistoryPage { versions, total }| HistoryPage {
             versions: versions.into_iter().map(Version::from).collect(),
             total,
         }))
@@ -151,7 +150,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         page: &Page,
     ) -> Result<PageOf<LocalEdge>, ClusterError> {
         let edges = |view: &S::View| read::out_edges(view, self.group(partition), *node, label, page);
-        self.at_once(partition, edges).map(local_edges)
+        self.with_view(partition, edges).map(local_edges)
     }
 
     fn in_edges(
@@ -162,7 +161,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         page: &Page,
     ) -> Result<PageOf<LocalEdge>, ClusterError> {
         let edges = |view: &S::View| read::in_edges(view, self.group(partition), *node, label, page);
-        self.at_once(partition, edges).map(local_edges)
+        self.with_view(partition, edges).map(local_edges)
     }
 
     fn page(
@@ -179,10 +178,10 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
             return Err(kotoba_rpc::net::database::repartitioned());
         }
         let after = (!resume.is_empty()).then(|| resume.to_vec());
-        let page = Page { after, limit, examine: ROWS_AT_A_TIME, bytes: READ_BYTES_MAX };
+        let page = Page { after, limit, examine: SCAN_ROWS_MAX, bytes: READ_BYTES_MAX };
         let group = self.group(partition);
         let mut marks = Default::default();
-        let page = self.at_once(partition, |view| match wanted {
+        let page = self.with_view(partition, |view| match wanted {
             ScanFilter::All => read::marked_of_kind(view, group, None, &page, &mut marks),
             ScanFilter::Kind(kind) => read::marked_of_kind(view, group, Some(*kind), &page, &mut marks),
             ScanFilter::Keys(keys) => read::by_keys(view, group, keys, &page),
@@ -202,14 +201,14 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn look(
         &self,
         partition: PartitionId,
-        look: &ReadRequest<&ReadOp>,
+        request: &ReadRequest<&ReadOp>,
         quota: Quota<'_>,
     ) -> Result<ReadResponse, ClusterError> {
-        self.store.look(self.group(partition), look, quota).map_err(failed(partition))
+        self.store.look(self.group(partition), request, quota).map_err(failed(partition))
     }
 
-    fn finds_nothing(&self, partition: PartitionId, question: &ReadOp, timestamp: Timestamp) -> bool {
-        self.store.finds_nothing(self.group(partition), question, timestamp)
+    fn finds_nothing(&self, partition: PartitionId, op: &ReadOp, timestamp: Timestamp) -> bool {
+        self.store.finds_nothing(self.group(partition), op, timestamp)
     }
 
     fn is_collectable(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
@@ -218,7 +217,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn oldest_snapshot(&self, partition: PartitionId) -> Result<Timestamp, ClusterError> {
-        self.at_once(partition, |view| history::oldest_snapshot(view, self.group(partition)))
+        self.with_view(partition, |view| history::oldest_snapshot(view, self.group(partition)))
     }
 
     fn find_purge(
@@ -243,8 +242,8 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         Ok(self.store.scrub(request)?)
     }
 
-    fn may_scan_long(&self, partition: PartitionId, question: Option<&ReadOp>) -> bool {
-        self.store.may_scan_long(self.group(partition), question)
+    fn may_scan_long(&self, partition: PartitionId, op: Option<&ReadOp>) -> bool {
+        self.store.may_scan_long(self.group(partition), op)
     }
 
     fn is_unchanged(&self, partition: PartitionId, since: Timestamp) -> bool {
@@ -282,15 +281,15 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn estimate(&self, partition: PartitionId, kind: Kind, label: &str) -> Option<u64> {
-        self.at_once(partition, |view| sample::estimate(view, self.group(partition), kind, label)).ok()
+        self.with_view(partition, |view| sample::estimate(view, self.group(partition), kind, label)).ok()
     }
 
     fn holders(
         &self,
         partition: PartitionId,
-        concern: ReadScope<'_>,
+        scope: ReadScope<'_>,
     ) -> Result<BTreeSet<Holder>, ClusterError> {
-        self.store.holders(self.group(partition), concern).map_err(failed(partition))
+        self.store.holders(self.group(partition), scope).map_err(failed(partition))
     }
 
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError> {
@@ -298,7 +297,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError> {
-        self.at_once(partition, |view| graph::clock_of(view, self.group(partition)))
+        self.with_view(partition, |view| graph::clock_of(view, self.group(partition)))
     }
 
     fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError> {
@@ -368,7 +367,6 @@ impl From<EdgeRef> for LocalEdge {
     }
 }
 
-/// A node's edges, unless they are more than a read looks at.
 fn local_edges(page: PageOf<EdgeRef>) -> PageOf<LocalEdge> {
     PageOf { items: page.items.into_iter().map(LocalEdge::from).collect(), resume: page.resume }
 }
@@ -402,11 +400,11 @@ mod tests {
 
     use super::*;
 
-    /// A store that is between two states at one look into it: a snapshot is installed just then.
+    /// A store that is empty at one access, as if a snapshot were being installed.
     #[derive(Clone)]
     struct Interrupted {
         store: MemoryStore,
-        looks: Arc<AtomicUsize>,
+        accesses: Arc<AtomicUsize>,
         at: usize,
     }
 
@@ -424,7 +422,7 @@ mod tests {
         type View = MemoryView;
 
         fn view(&self) -> MemoryView {
-            if self.looks.fetch_add(1, Relaxed) == self.at {
+            if self.accesses.fetch_add(1, Relaxed) == self.at {
                 MemoryStore::new().view()
             } else {
                 self.store.view()
@@ -457,7 +455,7 @@ mod tests {
         ];
         for (name, read) in reads {
             let answers = (0..8).map(|at| {
-                let store = Interrupted { store: bench.store.clone(), looks: Arc::default(), at };
+                let store = Interrupted { store: bench.store.clone(), accesses: Arc::default(), at };
                 read(&StoredReads::new(CachingStore::new(store))).map_err(|error| error.code())
             });
             let mut answers: Vec<_> = answers.collect();

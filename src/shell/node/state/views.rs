@@ -1,6 +1,6 @@
-//! States kept at verification markers, for comparing the members.
+//! Store views kept at verification markers, for comparing replicas.
 //!
-//! A view pins old data in the store, so they are few and live a bounded time.
+//! A view pins old data in the store, so their number and lifetime are limited.
 
 use std::{
     fmt,
@@ -14,13 +14,12 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_store::graph_store::{ReadView, StoreError};
 use tokio::time::Instant;
 
-/// Names the markers of these comparisons. At others the members keep their whole state for a while.
+/// The id of background verification markers. At other markers, members keep a view of their whole state for a while.
 pub const BACKGROUND: VerifyId = VerifyId(0);
 
-/// The states that members keep at markers. Kept by the applier.
+/// The views that the applier keeps at markers.
 pub trait VerifyViews: std::fmt::Debug + Send + Sync + 'static {
-    /// The state of a group at the marker with this index; `None` where the marker has not been
-    /// applied yet, or was so long ago that the state is not kept any more.
+    /// A group's state at the marker with this index, or `None` if the marker is not applied yet or its view has expired.
     fn view(&self, group: GroupId, index: Index) -> Option<Arc<dyn VerifyView>>;
 }
 
@@ -31,7 +30,7 @@ pub type HashedRow = (Vec<u8>, Vec<u8>);
 pub trait VerifyView: std::fmt::Debug + Send + Sync + 'static {
     /// The digest of the whole state, read from its rows, and how many rows there are.
     fn digest(&self) -> Result<(String, u64), ClusterError>;
-    /// Rows in order of their keys, from behind `after_key` on: key and hash of the value.
+    /// Rows in key order after `after_key`, each as its key and the hash of its value.
     fn rows(&self, after_key: &[u8], limit: usize) -> Result<Vec<HashedRow>, ClusterError>;
 }
 
@@ -68,7 +67,7 @@ impl<V> KeptViews<V> {
         kept.push(Kept { group, index, since: now, view: Arc::new(View { group, view }) });
     }
 
-    /// Lets go of what is too old, also while nobody verifies.
+    /// Drops expired views, even while no verification runs.
     pub(crate) fn expire(&self) {
         let now = Instant::now();
         let mut kept = self.0.lock().expect("no holder of this lock panics");

@@ -1,9 +1,9 @@
-//! Threads of a node: one job after the other, beside the driver loop.
+//! Worker threads that run jobs in order, outside the driver loop.
 
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::thread::{self, Inbox, Outbox, Thread};
 
-/// Sends jobs to a thread, which does them in order.
+/// The handle of a worker thread.
 #[derive(Debug)]
 pub(crate) struct Worker<J> {
     jobs: Outbox<J>,
@@ -11,37 +11,37 @@ pub(crate) struct Worker<J> {
 }
 
 impl<J: Send + 'static> Worker<J> {
-    /// Starts a thread that hands each job to `work` until that returns false or nobody can send
-    /// another one. `died` hears of a panic: what waits for the thread would wait for ever.
+    /// Starts a thread that passes each job to `work`, until that returns false or all senders are gone. `on_panic` is called after a
+    /// panic, since the thread's waiters would otherwise hang.
     ///
     /// # Errors
-    /// Where the operating system has no thread left.
+    /// If the thread cannot be spawned.
     pub(crate) fn start(
         name: &'static str,
         work: impl FnMut(J) -> bool + Send + 'static,
-        died: impl FnOnce(&'static str) + Send + 'static,
+        on_panic: impl FnOnce(&'static str) + Send + 'static,
     ) -> std::io::Result<Self> {
-        Self::start_loop(name, |arriving| run(arriving, work), died)
+        Self::start_loop(name, |arriving| run(arriving, work), on_panic)
     }
 
-    /// The same, for a thread that receives its jobs itself, and so can wait within one.
+    /// Like [`Self::start`], but the thread receives its jobs itself, and so can wait within one.
     ///
     /// # Errors
-    /// Where the operating system has no thread left.
+    /// If the thread cannot be spawned.
     pub(crate) fn start_loop<F: Future<Output = ()> + Send>(
         name: &'static str,
         serve: impl FnOnce(Inbox<J>) -> F + Send + 'static,
-        died: impl FnOnce(&'static str) + Send + 'static,
+        on_panic: impl FnOnce(&'static str) + Send + 'static,
     ) -> std::io::Result<Self> {
         let (jobs, arriving) = thread::channel(name);
         let thread = thread::spawn(name, async move {
-            let _obituary = Obituary { name, died: Some(died) };
+            let _guard = PanicGuard { name, on_panic: Some(on_panic) };
             serve(arriving).await;
         })?;
         Ok(Self { jobs, thread })
     }
 
-    /// Adds a job. A thread that ended, because its node stopped, does no more.
+    /// Queues a job. It is dropped if the thread has exited because the node stopped.
     pub(crate) fn send(&self, job: J) {
         let _ = self.jobs.send(job);
     }
@@ -51,7 +51,7 @@ impl<J: Send + 'static> Worker<J> {
         self.jobs.clone()
     }
 
-    /// Waits until the thread has ended. A panic of its was reported when it happened.
+    /// Waits for the thread to exit. A panic was reported when it happened.
     pub(crate) async fn join(self) {
         let Self { jobs, thread } = self;
         drop(jobs);
@@ -59,18 +59,18 @@ impl<J: Send + 'static> Worker<J> {
     }
 }
 
-/// Tells that its thread panicked.
-struct Obituary<F: FnOnce(&'static str)> {
+/// Reports a panic of its thread when dropped.
+struct PanicGuard<F: FnOnce(&'static str)> {
     name: &'static str,
-    died: Option<F>,
+    on_panic: Option<F>,
 }
 
-impl<F: FnOnce(&'static str)> Drop for Obituary<F> {
+impl<F: FnOnce(&'static str)> Drop for PanicGuard<F> {
     fn drop(&mut self) {
         if std::thread::panicking()
-            && let Some(died) = self.died.take()
+            && let Some(on_panic) = self.on_panic.take()
         {
-            died(self.name);
+            on_panic(self.name);
         }
     }
 }
@@ -83,7 +83,7 @@ async fn run<J>(mut arriving: Inbox<J>, mut work: impl FnMut(J) -> bool) {
     }
 }
 
-/// The error where the system gives no thread.
+/// The error for a thread that cannot be spawned.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(crate) fn no_thread(error: std::io::Error) -> ClusterError {
     ClusterError::new(ErrorCode::Internal, format!("cannot start a thread: {error}"))

@@ -29,9 +29,9 @@ pub struct Accounts(BTreeMap<String, Account>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
-    /// Of the password, with its parameters and salt.
+    /// The password hash, with its parameters and salt.
     pub(super) hash: String,
-    /// They hold in all databases.
+    /// The roles that apply in all databases.
     pub roles: BTreeSet<Role>,
     #[serde(skip)]
     pub grants: Grants,
@@ -83,7 +83,7 @@ impl fmt::Debug for Change {
 }
 
 impl Account {
-    /// What tells it from earlier and later accounts of the same name. One that an older release has created has none.
+    /// Distinguishes it from earlier and later accounts of the same name. An account from an older release has no id.
     pub fn id(&self) -> Option<&str> {
         account_id(&self.hash)
     }
@@ -135,7 +135,7 @@ impl Accounts {
             .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "the list of users cannot be read"))
     }
 
-    /// No accounts are no bytes.
+    /// An empty set of accounts encodes as no bytes.
     pub fn encode(&self) -> Vec<u8> {
         let admins = self.iter().filter(|(_, account)| account.is_admin());
         let admins = admins.map(|(name, account)| (name, &account.hash)).insert_all::<BTreeMap<_, _>>();

@@ -1,4 +1,4 @@
-//! What the log says about users: changes, failed logons and denied requests. Never a password or its hash.
+//! The audit log: changes of users, failed logons and denied requests. It never has a password or its hash.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Mutex, time::Duration};
 

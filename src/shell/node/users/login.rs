@@ -1,4 +1,4 @@
-//! As whom a client is authenticated.
+//! The principal as which a client is authenticated.
 
 use std::{
     fmt,
@@ -7,14 +7,14 @@ use std::{
 
 use super::passwords::account_id;
 
-/// The authentication of one connection or call. Clones are the same one. By default it is anonymous.
+/// The authentication of one connection or call. Clones share it. By default it is anonymous.
 #[derive(Clone, Default)]
 pub struct Login(Arc<Mutex<State>>);
 
 #[derive(Default)]
 pub(super) struct State {
     pub(super) principal: Principal,
-    /// The user whose password this client is setting, if it may go on as that user: once the hash is stored, it does.
+    /// The identity that this client takes once the password that it is setting is stored.
     pub(super) successor: Option<Identity>,
 }
 

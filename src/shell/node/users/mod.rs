@@ -1,13 +1,13 @@
 //! Authentication and authorization: users with passwords and roles, in a register of the meta group. Without any, everybody is an admin.
 //!
-//! A node decides by what it knows, so a password also works where there is no majority. Roles are looked up at each decision, so a
-//! change holds for open connections.
+//! A node decides from its local state, so a password also works without a quorum. Roles are looked up at each decision, so a change
+//! applies to open connections.
 //!
 //! | module | is for |
 //! |---|---|
 //! | `accounts` | the stored form, and its changes |
 //! | `passwords` | hashing and verifying |
-//! | `login` | as whom a client is authenticated |
+//! | `login` | a client's principal |
 //! | `audit` | the log |
 
 mod accounts;
@@ -112,7 +112,7 @@ impl Users {
     /// Checks a client's password. `catch_up` fetches the latest users, and is awaited unless the password is cached.
     ///
     /// # Errors
-    /// Where there are users, and it is none of them.
+    /// If there are users, and the credentials match none.
     pub async fn authenticate(
         &self,
         credentials: Option<Credentials>,
@@ -144,7 +144,7 @@ impl Users {
     /// The login of a client that has shown the certificate of a user.
     ///
     /// # Errors
-    /// Where there is no such user, even after `catch_up`.
+    /// If there is no such user, even after `catch_up`.
     pub async fn authenticate_certified(
         &self,
         user: &str,
@@ -168,7 +168,7 @@ impl Users {
         self.allows_in(self.database, login, needed)
     }
 
-    /// The same in any database.
+    /// Like [`Self::allows`], in any database.
     pub fn allows_in(&self, database: DatabaseId, login: &Login, needed: Option<Role>) -> bool {
         self.highest_role(database, login).is_ok_and(|role| role >= needed)
     }
@@ -195,7 +195,7 @@ impl Users {
         }
     }
 
-    /// The end of a refusal: the database that it is about, and one where the user has the role.
+    /// The suffix of a denial: the database that it concerns, and one where the user has the role.
     fn place(&self, user: &str, needed: Role) -> String {
         let directory = Arc::clone(&self.directory.borrow());
         let here = format!(" in the database {}", directory.name(self.database));

@@ -28,7 +28,7 @@ const ID_BYTES: usize = 9;
 
 #[derive(Debug)]
 pub(super) struct Hasher {
-    /// For each stored hash, a fast one of the password that matched it: every gRPC call brings the password anew.
+    /// For each stored hash, a fast hash of the password that matched it: every gRPC call carries the password.
     verified: Mutex<BTreeMap<String, blake3::Hash>>,
     /// A hash takes 19 MiB and a CPU, and unauthenticated clients can ask for one: one at a time.
     permit: Arc<Semaphore>,
@@ -55,7 +55,7 @@ impl Hasher {
         Self { verified: Mutex::default(), permit: Arc::new(Semaphore::new(1)) }
     }
 
-    /// What is stored of a new password, of an existing account or a new one.
+    /// Hashes a new password, for an existing account or a new one.
     pub(super) async fn hash(
         &self,
         password: String,
@@ -83,7 +83,7 @@ impl Hasher {
         cached == Some(fast_hash(hash, password))
     }
 
-    /// Whether a password matches a user's hash. For a name that is nobody's it takes as long, and never does.
+    /// Whether a password matches a user's hash. For an unknown name it takes as long, and is false.
     pub(super) async fn verify(
         &self,
         accounts: &Accounts,
@@ -92,7 +92,7 @@ impl Hasher {
     ) -> Result<bool, ClusterError> {
         let permit = Arc::clone(&self.permit).acquire_owned().await;
         let account = accounts.get(name);
-        // A pool's connections come all at once.
+        // A pool opens its connections all at once, so an earlier one may have filled the cache.
         if account.is_some_and(|account| self.is_cached(&account.hash, password)) {
             return Ok(true);
         }

@@ -1,8 +1,7 @@
-//! Writes that other nodes took and this one should propose.
+//! Proposes the writes that other nodes forward to this one.
 //!
-//! A forwarded write takes one hop: where this node does not lead, it says who does, and the node
-//! that took the write tries again. All writes of a frame are proposed together and share one
-//! channel; their answers travel back in whatever batches they become ready in.
+//! A forwarded write takes one hop: if this node is not the leader, it replies with a leader hint, and the forwarding node retries. All
+//! writes of a frame are proposed together and share one channel. Their replies are sent as they become ready.
 
 use std::sync::Arc;
 
@@ -20,10 +19,9 @@ use crate::{
     routing::Routing,
 };
 
-/// What an entry has beside its operation, at most.
+/// The maximum overhead of an entry beyond its operation.
 const ENVELOPE_BYTES_MAX: usize = 4096;
 
-/// Proposes what other nodes forward.
 #[derive(Debug)]
 pub(crate) struct ForwardedWrites {
     handle: NodeHandle,
@@ -77,7 +75,7 @@ impl ForwardedWrites {
     }
 }
 
-/// Sends the answers of one frame's writes as they become ready.
+/// Sends the replies to one frame's writes as they become ready.
 async fn send_answers(
     writes: Vec<(u64, PartitionId)>,
     mut answers: mpsc::UnboundedReceiver<(u64, ProposalResult)>,
@@ -89,7 +87,7 @@ async fn send_answers(
     while left > 0 {
         let count = answers.recv_many(&mut ready, left).await;
         if count == 0 {
-            // The driver is gone and dropped the rest: the other node's stream will tell.
+            // The driver has stopped and dropped the rest. The other node notices when the stream closes.
             return;
         }
         left -= count;
@@ -101,7 +99,7 @@ async fn send_answers(
     }
 }
 
-/// The group of a forward for a further database.
+/// The group of a forward for a non-default database.
 fn database_group(partition: PartitionId) -> Option<GroupId> {
     partition
         .0
@@ -110,7 +108,7 @@ fn database_group(partition: PartitionId) -> Option<GroupId> {
         .filter(|group| !LayoutId::of(*group).is_genesis() && !group.is_control())
 }
 
-/// The session is known to the node that took the write; it fills it in.
+/// The forwarding node fills in the session.
 fn response(partition: PartitionId, result: ProposalResult, routing: &Routing) -> ClientResponse {
     let session = Session { client_id: String::new(), request_id: 0, acked_below: 0 };
     let global = database_group(partition);
@@ -124,7 +122,7 @@ fn response(partition: PartitionId, result: ProposalResult, routing: &Routing) -
                     ErrorCode::NoLeader,
                     format!("the node asked does not lead partition {}", partition.0),
                 ),
-                // Whoever stops may have the entry in its log.
+                // A stopping node may already have the entry in its log.
                 RequestError::Stopping => {
                     ClusterError::new(ErrorCode::UnknownOutcome, "the node that led is stopping")
                 }

@@ -1,5 +1,5 @@
-//! A write until its answer: checked and made canonical, proposed here or sent to the node that leads its partition,
-//! repeated until its deadline.
+//! The path of a single write: it is validated, canonicalized, proposed locally or forwarded to its partition's leader, and retried until
+//! its deadline.
 
 mod forwarded;
 mod outcome;

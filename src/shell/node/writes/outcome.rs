@@ -1,4 +1,4 @@
-//! What became of an attempt, and the answer a client gets.
+//! Classifies the result of a write attempt, and builds the client's response.
 
 use kotoba_consensus::raft::Refusal;
 use kotoba_db_cluster_proto::v1::ClientResponse;
@@ -15,14 +15,13 @@ use crate::{
     peers::{ForwardError, ForwardResult},
 };
 
-/// What became of one attempt of a write.
+/// The result of one attempt of a write.
 #[derive(Debug)]
 pub(super) enum Attempt {
-    /// It was applied, or refused for good: this is the answer.
+    /// The write was applied or permanently refused.
     Answered(ClientResponse),
-    /// It should be made again, under the same session id.
-    Again {
-        /// Why it failed.
+    /// The write should be retried under the same session id.
+    Retry {
         failure: ClusterError,
         /// It may still take effect.
         uncertain: bool,
@@ -45,25 +44,25 @@ impl Attempt {
     }
 
     pub(super) fn not_done(code: ErrorCode, what: impl Into<String>) -> Self {
-        Self::Again { failure: ClusterError::new(code, what), uncertain: false }
+        Self::Retry { failure: ClusterError::new(code, what), uncertain: false }
     }
 }
 
-/// What a proposal to this node's driver came to.
+/// Classifies the result of a local proposal.
 pub(super) fn of_proposal(session: &Session, partition: PartitionId, result: ProposalResult) -> Attempt {
     match result {
         Ok(Applied { outcome: AppliedOutcome::Graph(Err(error @ GraphError::Locked { .. }), _), .. }) => {
-            Attempt::Again { failure: of_graph(&error, partition), uncertain: false }
+            Attempt::Retry { failure: of_graph(&error, partition), uncertain: false }
         }
         Ok(applied) => Attempt::Answered(answer(session, partition, &applied)),
         Err(error) => {
             let uncertain = is_uncertain(&error);
-            Attempt::Again { failure: of_request(error, partition), uncertain }
+            Attempt::Retry { failure: of_request(error, partition), uncertain }
         }
     }
 }
 
-/// What a forwarded write came to.
+/// Classifies the result of a forwarded write.
 pub(super) fn of_forward(session: &Session, partition: PartitionId, result: ForwardResult) -> Attempt {
     let mut response = match result {
         Ok(response) => response,
@@ -73,7 +72,7 @@ pub(super) fn of_forward(session: &Session, partition: PartitionId, result: Forw
         let error = ClusterError::from_wire(&response.error_code, &response.error_message);
         if error.code().retry() == Retry::Same {
             let uncertain = error.code().effect() == Effect::Unknown;
-            return Attempt::Again { failure: error, uncertain };
+            return Attempt::Retry { failure: error, uncertain };
         }
     }
     response.client_id.clone_from(&session.client_id);
@@ -85,18 +84,18 @@ fn of_forward_error(partition: PartitionId, error: &ForwardError) -> Attempt {
     let what = format!("the leader of partition {} cannot be reached: {error}", partition.0);
     match error {
         ForwardError::Busy => {
-            Attempt::Again { failure: ClusterError::new(ErrorCode::Busy, what), uncertain: false }
+            Attempt::Retry { failure: ClusterError::new(ErrorCode::Busy, what), uncertain: false }
         }
         ForwardError::Unavailable => {
-            Attempt::Again { failure: ClusterError::new(ErrorCode::Unavailable, what), uncertain: false }
+            Attempt::Retry { failure: ClusterError::new(ErrorCode::Unavailable, what), uncertain: false }
         }
         ForwardError::Unknown => {
-            Attempt::Again { failure: ClusterError::new(ErrorCode::UnknownOutcome, what), uncertain: true }
+            Attempt::Retry { failure: ClusterError::new(ErrorCode::UnknownOutcome, what), uncertain: true }
         }
     }
 }
 
-/// The state machine's refusal, for people.
+/// Converts a state machine error to a user-facing one.
 fn of_graph(error: &GraphError, partition: PartitionId) -> ClusterError {
     let code = match error {
         GraphError::NotFound { .. } => ErrorCode::NotFound,
@@ -127,7 +126,7 @@ fn is_uncertain(error: &RequestError) -> bool {
     }
 }
 
-/// The answer to a write that was applied.
+/// The response to an applied write.
 pub(super) fn answer(session: &Session, partition: PartitionId, applied: &Applied) -> ClientResponse {
     let mut response = match &applied.outcome {
         AppliedOutcome::Graph(Ok(receipt), report) => receipt_response(session, receipt, report),
@@ -168,7 +167,7 @@ fn receipt_response(session: &Session, receipt: &Receipt, report: &Report) -> Cl
     }
 }
 
-/// The answer to a write that failed.
+/// The response to a failed write.
 pub fn failed(session: &Session, error: &ClusterError) -> ClientResponse {
     ClientResponse {
         client_id: session.client_id.clone(),
@@ -180,20 +179,19 @@ pub fn failed(session: &Session, error: &ClusterError) -> ClientResponse {
     }
 }
 
-/// Whether the answer is this refusal.
+/// Whether the response is an error with this code.
 pub(super) fn is(response: &ClientResponse, code: ErrorCode) -> bool {
     !response.success && ErrorCode::from_text(&response.error_code) == Some(code)
 }
 
-/// Makes "not found" say what is there instead of a node, in this partition.
-pub(super) fn tell_kind(response: &mut ClientResponse, partition: PartitionId, error: &ClusterError) {
+/// Replaces "not found" by an error that says what the CID names instead of a node, and in which partition.
+pub(super) fn set_wrong_kind(response: &mut ClientResponse, partition: PartitionId, error: &ClusterError) {
     response.error_code = error.code().to_string();
     response.error_message = error.to_string();
     response.partition = partition.0;
 }
 
-/// The error of a write whose deadline passed: what it may have changed by then, and why the last
-/// attempt failed.
+/// The error of a write past its deadline: whether it may have taken effect, and why the last attempt failed.
 pub(super) fn timed_out(session: &Session, effect: Effect, last: Option<&ClusterError>) -> ClusterError {
     let reason = last.map_or_else(|| "the leader did not answer in time".to_owned(), ClusterError::what);
     match effect {

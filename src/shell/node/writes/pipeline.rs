@@ -1,14 +1,11 @@
-//! Many writes under way at once, for one client stream (or one call).
+//! Pipelines the concurrent writes of one client stream or call.
 //!
-//! A pipeline owns its writes in one task: no task, lock or channel of its own for each of them.
-//! A write that this node can propose goes straight to the driver, one that another node leads
-//! goes into the next frame of that node's stream; answers come back over two shared channels.
-//! Only what has to ask first (is the edge's target alive? where is this edge?) leaves the task,
-//! and that in batches.
+//! One task owns all writes of a pipeline, so a write needs no task, lock or channel of its own. A write goes straight to the local driver,
+//! or into the next frame to its leader, and results return over two shared channels. Only lookups (whether an edge's target is live, where
+//! an edge is) leave the task, and those are batched.
 //!
-//! A write whose attempt failed is tried again, always under the same session id, until its
-//! deadline; so at most one attempt takes effect and the answer is the first outcome. Past the
-//! deadline the answer tells whether an attempt *may* still take effect.
+//! A failed attempt is retried under the same session id until the deadline. So at most one attempt takes effect, and the response is the
+//! first outcome. After the deadline, the response says whether an attempt *may* still take effect.
 
 mod targets;
 
@@ -47,9 +44,9 @@ use crate::{
     routing::{EdgePlace, Route, Router, hooks::TransactionHook},
 };
 
-/// How finely retries and deadlines are kept.
+/// The timer resolution for retries and deadlines.
 const TICK: Duration = Duration::from_millis(10);
-/// The pause before an attempt when nobody is known to lead; elections take several of them.
+/// The retry delay while no leader is known. An election takes several of them.
 const NO_LEADER_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_millis(160);
@@ -57,19 +54,18 @@ const PAUSE_MAX: Duration = Duration::from_millis(160);
 /// A channel that belongs to this pipeline alone.
 type Channel<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
 
-/// Something a write had to know first.
+/// The result of a lookup or hook that a write waits for.
 enum Event {
-    /// What the node's transactions were asked for.
     TransactionHook(u64, Result<(), ClusterError>),
-    /// Generations of edge targets in one partition; 0 for a node that is not alive.
+    /// The generations of edge targets in one partition; 0 for a node that is not live.
     Targets(PartitionId, TargetAnswer),
-    /// Where an edge is and the node it enters; `None` where no partition has it.
+    /// An edge's partition and target; `None` if no partition has it.
     Edge(u64, Result<Option<EdgePlace>, ClusterError>),
-    /// What has the CID of a node that was not found, where something has.
+    /// What the CID of a missing node names instead, if anything.
     Kind(u64, Result<Option<(PartitionId, ClusterError)>, ClusterError>),
 }
 
-/// Writes under way and their answers.
+/// Writes in flight, and their responses.
 pub struct Pipeline {
     router: Arc<Router>,
     writes: BTreeMap<u64, InFlight>,
@@ -82,27 +78,26 @@ pub struct Pipeline {
     events: Channel<Event>,
     leaders: watch::Receiver<u64>,
     tick: Interval,
-    /// What its writes are in the metrics, unless its owner counts them.
+    /// The metrics label of its writes, unless its owner counts them.
     call: Option<Call>,
 }
 
-/// One write under way.
 struct InFlight {
     write: Write,
-    /// Where it goes, once that is known.
+    /// The destination, once it is known.
     partition: Option<PartitionId>,
-    /// The entry to propose, once everything about it is known.
+    /// The entry to propose, once it is complete.
     command: Option<Bytes>,
     deadline: Instant,
     attempts: u32,
-    /// The node that has an attempt under way.
+    /// The node that has the current attempt.
     sent_to: Option<PeerId>,
-    /// An attempt ended without telling whether it took effect.
+    /// An attempt ended with an unknown outcome.
     uncertain: bool,
     /// `uncertain` before the write was last handed to a transaction.
     was_uncertain: bool,
     last: Option<ClusterError>,
-    /// The answer, unless the CID turns out to be no node's.
+    /// The response, unless the CID turns out to be an edge's or a version's.
     refused: Option<ClientResponse>,
     target: Option<Box<Target>>,
 }
@@ -158,7 +153,7 @@ impl Pipeline {
         Self { call: Some(call), ..self }
     }
 
-    /// Counts a write that has ended. Its deadline tells when it began.
+    /// Records a finished write. Its start time follows from its deadline.
     fn count(&self, deadline: Option<Instant>, ending: Ending) {
         let Some(call) = self.call else { return };
         let took = deadline.map(|deadline| (deadline - self.router.deadline).elapsed());
@@ -170,7 +165,7 @@ impl Pipeline {
         self.writes.len() + self.answers.len()
     }
 
-    /// Takes a request. Its answer comes from [`Pipeline::next`], in any order.
+    /// Submits a request. Responses come from [`Pipeline::next`], in any order.
     pub fn submit(&mut self, request: ClientRequest, user: &str) {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);
         match self.router.prepare(request, user) {
@@ -183,16 +178,16 @@ impl Pipeline {
         }
     }
 
-    /// Takes a request that is already checked.
+    /// Submits a validated request.
     pub(crate) fn admit(&mut self, prepared: Prepared) {
         let Prepared { write, need } = prepared;
         let token = self.add(InFlight::new(write, Instant::now() + self.router.deadline));
         self.provide(token, need);
-        self.ask_targets();
+        self.send_target_checks();
     }
 
-    /// Takes a write whose first attempt has ended.
-    pub(super) fn take_up(
+    /// Takes over a write whose first attempt has ended.
+    pub(super) fn take_over(
         &mut self,
         write: Write,
         (partition, command): (PartitionId, Bytes),
@@ -211,7 +206,7 @@ impl Pipeline {
         token
     }
 
-    /// The next answer. Pends while nothing is in flight; nothing is lost when it is dropped.
+    /// The next response. It is pending while nothing is in flight, and is cancel-safe.
     pub async fn next(&mut self) -> ClientResponse {
         loop {
             if let Some(answer) = self.answers.pop_front() {
@@ -222,7 +217,7 @@ impl Pipeline {
             }
             tokio::select! {
                 biased;
-                // Before the others, which under load have always something.
+                // Poll the timer first: under load the other branches are always ready.
                 _ = self.tick.tick() => {
                     self.follow_layout();
                     self.expire();
@@ -237,7 +232,8 @@ impl Pipeline {
         }
     }
 
-    /// After a repartitioning, sends all writes to the new partitions. Those have their sessions. Late answers of the old ones are lost.
+    /// After a repartitioning, resends all writes to the new partitions, which have their sessions. Late responses of the old ones are
+    /// dropped.
     fn follow_layout(&mut self) {
         let Some(router) = self.router.successor() else { return };
         let Self { writes, answers, next_token, call, .. } = std::mem::replace(self, Self::new(router));
@@ -252,12 +248,12 @@ impl Pipeline {
         }
     }
 
-    /// Takes a write that is already checked, and addresses it.
+    /// Submits a validated write, and finds its partition.
     pub(crate) fn admit_write(&mut self, write: Write) {
         self.admit(self.router.prepare_write(write));
     }
 
-    /// Handles everything that is there, so that retries and questions go out together.
+    /// Handles all queued results, so that retries and lookups are batched.
     fn drain(&mut self) {
         while let Ok((token, result)) = self.applied.1.try_recv() {
             self.on_applied(token, result);
@@ -268,10 +264,10 @@ impl Pipeline {
         while let Ok(event) = self.events.1.try_recv() {
             self.on_event(event);
         }
-        self.ask_targets();
+        self.send_target_checks();
     }
 
-    /// Moves a write on towards its proposal.
+    /// Performs the next step that a write needs before its proposal.
     fn provide(&mut self, token: u64, need: Need) {
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
         match need {
@@ -282,27 +278,27 @@ impl Pipeline {
             }
             Need::Target { partition, target, target_partition } => {
                 in_flight.partition = Some(partition);
-                self.look_at_target(token, target, target_partition);
+                self.check_target(token, target, target_partition);
             }
-            Need::Number => self.ask_for(token, TransactionHook::LearnTimestamp),
-            Need::RecentTimestamp => self.ask_for(token, TransactionHook::RefreshTimestamp),
+            Need::IssuedTimestamp => self.run_hook(token, TransactionHook::LearnTimestamp),
+            Need::RecentTimestamp => self.run_hook(token, TransactionHook::RefreshTimestamp),
             Need::Level => {
                 let what = "the write needs feature level 4: a member runs an earlier version, is away, or holds the level down";
-                self.again(token, Attempt::not_done(ErrorCode::Unavailable, what));
+                self.schedule_retry(token, Attempt::not_done(ErrorCode::Unavailable, what));
             }
             Need::Edge { edge, hint } => {
                 let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
                 kotoba_runtime::spawn(async move {
                     let found = router.find_edge(edge, hint).await;
-                    // A pipeline that is gone does not want to know.
+                    // The pipeline may have been dropped.
                     let _ = events.send(Event::Edge(token, found));
                 });
             }
         }
     }
 
-    /// Asks whether an edge or a version has the CID of a node that was not found.
-    fn ask_kind(&self, token: u64, cid: Cid) {
+    /// Checks whether the CID of a missing node is an edge's or a version's.
+    fn look_up_kind(&self, token: u64, cid: Cid) {
         let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
         kotoba_runtime::spawn(async move {
             let why = router.why_no_node(cid).await;
@@ -310,15 +306,15 @@ impl Pipeline {
         });
     }
 
-    /// Asks the node's transactions.
-    fn ask_for(&self, token: u64, hook: TransactionHook) {
+    /// Runs a transaction hook in the background.
+    fn run_hook(&self, token: u64, hook: TransactionHook) {
         let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
         kotoba_runtime::spawn(async move {
             let _ = events.send(Event::TransactionHook(token, router.hook(hook).await));
         });
     }
 
-    /// Sends a write to whoever leads its partition, or plans to try again.
+    /// Sends a write to its partition's leader, or schedules a retry.
     fn attempt(&mut self, token: u64) {
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
         let (Some(partition), Some(command)) = (in_flight.partition, in_flight.command.clone()) else {
@@ -335,8 +331,8 @@ impl Pipeline {
                 let proposal = Command::Propose { group, entry: command, responder };
                 match self.router.handle.try_send(proposal) {
                     Ok(()) => {}
-                    Err(mpsc::error::TrySendError::Full(_)) => self.again(token, Attempt::busy()),
-                    Err(mpsc::error::TrySendError::Closed(_)) => self.again(token, Attempt::stopping()),
+                    Err(mpsc::error::TrySendError::Full(_)) => self.schedule_retry(token, Attempt::busy()),
+                    Err(mpsc::error::TrySendError::Closed(_)) => self.schedule_retry(token, Attempt::stopping()),
                 }
             }
             Route::Peer(peer) => {
@@ -344,14 +340,14 @@ impl Pipeline {
                 let responder = ForwardResponder { id: token, to: self.forwarded.0.clone() };
                 self.router.forward(peer, partition, command, responder);
             }
-            Route::Nobody => match self.router.routing.dead_end(group) {
+            Route::Nobody => match self.router.routing.permanent_failure(group) {
                 Some(failure) => self.give_up(token, &failure),
-                None => self.again(token, Attempt::no_leader(partition)),
+                None => self.schedule_retry(token, Attempt::no_leader(partition)),
             },
         }
     }
 
-    /// Nobody will ever take the write.
+    /// Fails a write that no retry can help.
     fn give_up(&mut self, token: u64, failure: &ClusterError) {
         let Some(in_flight) = self.writes.get(&token) else { return };
         let failure = if in_flight.uncertain {
@@ -372,7 +368,7 @@ impl Pipeline {
     fn on_event(&mut self, event: Event) {
         match event {
             Event::Targets(partition, answer) => self.on_targets(partition, answer),
-            Event::TransactionHook(token, done) => self.on_errand(token, done),
+            Event::TransactionHook(token, done) => self.on_hook_done(token, done),
             Event::Edge(token, found) => self.on_edge(token, found),
             Event::Kind(token, why) => self.on_kind(token, why),
         }
@@ -388,11 +384,11 @@ impl Pipeline {
         self.settle(token, attempt);
     }
 
-    /// Whatever came of it, the partition has the last word.
-    fn on_errand(&mut self, token: u64, done: Result<(), ClusterError>) {
+    /// Resumes a write after its hook. The partition decides the outcome, whatever the hook's result.
+    fn on_hook_done(&mut self, token: u64, done: Result<(), ClusterError>) {
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
         match done {
-            // A number that this node does not know by now is of another cluster.
+            // A timestamp that this node still does not know is from another cluster.
             Ok(()) => in_flight.write.extras.after = Timestamp::ZERO,
             Err(broken) if broken.code() == ErrorCode::Constraint => {
                 in_flight.write.extras.breaks_constraint = true;
@@ -405,9 +401,9 @@ impl Pipeline {
                 if Instant::now() + self.router.deadline * 3 / 4 >= in_flight.deadline {
                     return self.give_up(token, &failure);
                 }
-                return self.again(token, Attempt::Again { failure, uncertain: false });
+                return self.schedule_retry(token, Attempt::Retry { failure, uncertain: false });
             }
-            Err(failure) => return self.again(token, Attempt::Again { failure, uncertain: false }),
+            Err(failure) => return self.schedule_retry(token, Attempt::Retry { failure, uncertain: false }),
         }
         self.resume(token);
     }
@@ -419,7 +415,7 @@ impl Pipeline {
                 self.provide(token, Need::Target { partition, target, target_partition });
             }
             Ok(Some(EdgePlace { partition, target: None })) => {
-                // No edge: the state machine says so, in its session.
+                // The CID is not an edge's. The state machine reports that, and records it in the session.
                 let command = self.router.entry(&in_flight.write, in_flight.write.command(), Timestamp::ZERO);
                 self.provide(token, Need::Nothing { partition, command });
             }
@@ -427,24 +423,24 @@ impl Pipeline {
                 let failure = in_flight.write.not_found();
                 self.give_up(token, &failure);
             }
-            Err(failure) => self.not_known(token, failure),
+            Err(failure) => self.on_lookup_failed(token, failure),
         }
     }
 
-    /// A node was not found; what has its CID instead is told, where anybody can tell.
+    /// Responds to a write whose node was not found, saying what its CID names instead if that is known.
     fn on_kind(&mut self, token: u64, why: Result<Option<(PartitionId, ClusterError)>, ClusterError>) {
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
         let Some(mut refused) = in_flight.refused.take() else { return };
         if let Ok(Some((partition, why))) = why {
-            outcome::tell_kind(&mut refused, partition, &why);
+            outcome::set_wrong_kind(&mut refused, partition, &why);
         }
         self.answer(token, refused);
     }
 
-    /// What a write needs to know cannot be told now, or never.
-    fn not_known(&mut self, token: u64, failure: ClusterError) {
+    /// Retries or fails a write whose lookup has failed.
+    fn on_lookup_failed(&mut self, token: u64, failure: ClusterError) {
         if errors::is_transient(&failure) {
-            self.again(token, Attempt::Again { failure, uncertain: false });
+            self.schedule_retry(token, Attempt::Retry { failure, uncertain: false });
         } else {
             self.give_up(token, &failure);
         }
@@ -454,13 +450,13 @@ impl Pipeline {
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
         let mut response = match attempt {
             Attempt::Answered(response) => response,
-            Attempt::Again { ref failure, .. } => {
+            Attempt::Retry { ref failure, .. } => {
                 // The partition may have refused a new edge because its target was checked too long ago.
                 let is_unwritten = in_flight.target.as_ref().is_some_and(|target| target.written.is_none());
                 if failure.code() == ErrorCode::Busy && is_unwritten {
                     in_flight.command = None;
                 }
-                return self.again(token, attempt);
+                return self.schedule_retry(token, attempt);
             }
         };
         in_flight.sent_to = None;
@@ -470,16 +466,16 @@ impl Pipeline {
         if !response.transaction.is_empty() {
             in_flight.was_uncertain = std::mem::replace(&mut in_flight.uncertain, true);
             let (partition, user) = (PartitionId(response.partition), in_flight.write.user.clone());
-            return self.ask_for(token, TransactionHook::Commit(partition, user, response.transaction));
+            return self.run_hook(token, TransactionHook::Commit(partition, user, response.transaction));
         }
         if let Some(cid) = in_flight.write.node_missing(&response) {
             in_flight.refused = Some(response);
-            return self.ask_kind(token, cid);
+            return self.look_up_kind(token, cid);
         }
         if outcome::is(&response, ErrorCode::MalformedValue)
             && in_flight.command.as_deref().is_some_and(Extras::are_in)
         {
-            // The cluster has the level, and the partition has yet to hear of it.
+            // The cluster has the feature level, but the partition does not yet.
             return self.provide(token, Need::Level);
         }
         if outcome::is(&response, ErrorCode::Constraint)
@@ -491,15 +487,14 @@ impl Pipeline {
     }
 
     fn answer(&mut self, token: u64, mut response: ClientResponse) {
-        self.router.sign(&mut response);
+        self.router.add_routing_hints(&mut response);
         let deadline = self.writes.remove(&token).map(|in_flight| in_flight.deadline);
         self.count(deadline, Ending::done_if(response.success));
         self.answers.push_back(response);
     }
 
-    /// Plans another attempt.
-    fn again(&mut self, token: u64, attempt: Attempt) {
-        let Attempt::Again { failure, uncertain } = attempt else { return };
+    fn schedule_retry(&mut self, token: u64, attempt: Attempt) {
+        let Attempt::Retry { failure, uncertain } = attempt else { return };
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
         let pause = NO_LEADER_PAUSE.saturating_mul(1 << in_flight.attempts.min(8)).min(PAUSE_MAX);
         in_flight.attempts = in_flight.attempts.saturating_add(1);
@@ -514,15 +509,14 @@ impl Pipeline {
             Due::Now => self.retries.split_off(&(Instant::now() + Duration::from_nanos(1), 0)),
             Due::All => BTreeSet::new(),
         };
-        // Attempts that fail at once plan new ones: those are not this round's.
+        // Attempts that fail at once schedule new retries, which wait for the next round.
         for (_, token) in std::mem::replace(&mut self.retries, later) {
             self.resume(token);
         }
     }
 
-    /// Leaders changed: what waits for one goes out now, and what was sent to a node that no
-    /// longer leads is sent to the one that does. (A node that is cut off or paused may keep a
-    /// write without an answer; the session makes proposing it twice safe.)
+    /// Retries the waiting writes at once, and resends those that went to a former leader. A partitioned or paused node may never respond,
+    /// and the session makes a second proposal safe.
     fn on_leaders_changed(&mut self) {
         self.retry(&Due::All);
         let moved: Vec<u64> =
@@ -541,7 +535,7 @@ impl Pipeline {
         (leader != sent_to).then_some(token)
     }
 
-    /// Takes a write up where it stopped.
+    /// Resumes a write where it stopped.
     fn resume(&mut self, token: u64) {
         let Some(in_flight) = self.writes.get(&token) else { return };
         if in_flight.command.is_some() {
@@ -564,7 +558,7 @@ impl Pipeline {
                 self.answer(token, refused);
                 continue;
             }
-            // An attempt that is still under way may take effect as well.
+            // An attempt that is still in flight may take effect as well.
             let uncertain = in_flight.uncertain || in_flight.sent_to.is_some();
             let effect = if uncertain { Effect::Unknown } else { Effect::Nothing };
             let failure = outcome::timed_out(&in_flight.write.session, effect, in_flight.last.as_ref());
@@ -577,15 +571,15 @@ impl Pipeline {
         self.count(Some(in_flight.deadline), Ending::Failed);
         let mut response = outcome::failed(&in_flight.write.session, failure);
         response.partition = in_flight.partition.map_or(0, |partition| partition.0);
-        self.router.sign(&mut response);
+        self.router.add_routing_hints(&mut response);
         self.answers.push_back(response);
     }
 }
 
-/// Which planned attempts to make.
+/// Which scheduled retries to run.
 enum Due {
-    /// Those whose pause is over.
+    /// Those whose delay has passed.
     Now,
-    /// All: somebody may lead now who did not before.
+    /// All of them, because there may be a new leader.
     All,
 }

@@ -1,4 +1,4 @@
-//! From a client's request to the entry of a log: checked, canonical, and addressed.
+//! Turns a client's request into a log entry: validates it, canonicalizes it and finds its partition.
 
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::CLIENT_ID_BYTES_MAX};
@@ -16,7 +16,7 @@ use kotoba_txn::Timestamp;
 use super::outcome;
 use crate::routing::Router;
 
-/// The key under which a write takes effect once.
+/// The idempotency key of a write.
 #[derive(Clone, Debug)]
 pub struct Session {
     pub client_id: String,
@@ -24,7 +24,7 @@ pub struct Session {
     pub acked_below: u64,
 }
 
-/// A write whose request was found to be well formed.
+/// A validated write.
 #[derive(Clone, Debug)]
 pub struct Write {
     pub session: Session,
@@ -32,11 +32,11 @@ pub struct Write {
     /// The partition the client says the entity is in.
     pub hint: Option<PartitionId>,
     pub extras: Extras,
-    /// Who has asked for it. Empty: no user.
+    /// The requesting user; empty if there is none.
     pub user: String,
 }
 
-/// A write and what it lacks.
+/// A write, and what it needs before it can be proposed.
 #[derive(Debug)]
 pub struct Prepared {
     pub(crate) write: Write,
@@ -50,12 +50,11 @@ pub(crate) enum Need {
     Nothing { partition: PartitionId, command: Bytes },
     /// The generation of an edge's target, by a linearizable read.
     Target { partition: PartitionId, target: Cid, target_partition: PartitionId },
-    /// The partition of an edge and the node it enters; the partition the client names is looked at
-    /// first.
+    /// An edge's partition and target. The client's hint is tried first.
     Edge { edge: Cid, hint: Option<PartitionId> },
-    /// Whether the client's number was given out. A clock that is raised beyond them would hide writes from all readers.
-    Number,
-    /// A timestamp that tells about when the write was made.
+    /// Whether the client's timestamp was issued. A clock that is raised beyond the oracle would hide writes from all readers.
+    IssuedTimestamp,
+    /// A timestamp close to the time of the write.
     RecentTimestamp,
     /// A feature level that the cluster does not have yet.
     Level,
@@ -63,7 +62,7 @@ pub(crate) enum Need {
 
 impl Session {
     /// # Errors
-    /// Where the ids cannot name a request.
+    /// If the client id or the request id is invalid.
     pub fn check(&self) -> Result<(), ClusterError> {
         let refuse = |code, what: String| Err(ClusterError::new(code, what));
         if self.client_id.is_empty() {
@@ -84,7 +83,7 @@ impl Session {
 }
 
 impl Write {
-    /// One that says nothing beside its operation.
+    /// A write without extras or a user.
     pub fn new(session: Session, operation: GraphOperation, hint: Option<PartitionId>) -> Self {
         Self { session, operation, hint, extras: Extras::default(), user: String::new() }
     }
@@ -94,9 +93,8 @@ impl Write {
         encode(&self.session, &self.operation)
     }
 
-    /// The entry to propose for an edge whose target has this generation; 0 where the target is
-    /// not alive. The state machine then refuses the operation: it, not the router, so that a
-    /// repeat of a request that once succeeded still gets the first outcome.
+    /// The entry to propose for an edge whose target has this generation, which is 0 if it is not live. The state machine, not the router,
+    /// then refuses the operation, so that a retry of a successful request still gets the first outcome.
     pub(crate) fn command_for_target(&self, generation: u64) -> Bytes {
         let mut operation = self.operation.clone();
         match &mut operation {
@@ -112,7 +110,7 @@ impl Write {
         encode(&self.session, &operation)
     }
 
-    /// The CID that the answer does not find as a node's: something else may have it.
+    /// The node's CID if the response is "not found". It may name an edge or a version.
     pub(super) fn node_missing(&self, answer: &ClientResponse) -> Option<Cid> {
         self.node_changed().filter(|_| outcome::is(answer, ErrorCode::NotFound))
     }
@@ -153,10 +151,10 @@ fn encode(session: &Session, operation: &GraphOperation) -> Bytes {
 }
 
 impl Router {
-    /// Checks a client's request and finds out what it needs.
+    /// Validates a client's request, and determines what it needs.
     ///
     /// # Errors
-    /// Where the request cannot be carried out by anyone.
+    /// If no node could execute the request.
     pub fn prepare(&self, request: ClientRequest, user: &str) -> Result<Prepared, ClusterError> {
         let session = Session {
             client_id: request.client_id,
@@ -182,7 +180,7 @@ impl Router {
         Ok(self.prepare_write(Write { session, operation, hint, extras, user: user.to_owned() }))
     }
 
-    /// Refuses a write for which the disks or the database's quota have no room.
+    /// Refuses a write that exceeds the disk space or the database's quota.
     pub(super) fn check_room(&self, partition: PartitionId, write: &Write) -> Result<(), ClusterError> {
         self.handle.check_room(partition).and_then(|()| self.check_quota(write))
     }
@@ -193,13 +191,12 @@ impl Router {
         })
     }
 
-    /// Finds out what a write needs.
     pub(crate) fn prepare_write(&self, write: Write) -> Prepared {
         let need = self.need(&write);
         Prepared { write, need }
     }
 
-    /// The number that writes come after: the largest that this node knows of, once all members can be told.
+    /// The timestamp that writes must follow: the highest known one, once the feature level lets entries carry it.
     pub(super) fn after(&self) -> Option<Timestamp> {
         (self.handle.shared.level() >= FeatureLevel::CATALOGUE).then(|| self.handle.database.known())
     }
@@ -224,11 +221,11 @@ impl Router {
     pub(super) fn need(&self, write: &Write) -> Need {
         match self.after() {
             None if !write.extras.are_optional() => return Need::Level,
-            // Whoever has a number comes from a node that knows more.
+            // A client with a timestamp got it from a node that knows a higher feature level.
             None if write.extras.after > Timestamp::ZERO && self.may_have_missed_transactions() => {
                 return Need::Level;
             }
-            Some(known) if write.extras.after > self.reach_of(known) => return Need::Number,
+            Some(known) if write.extras.after > self.reach_of(known) => return Need::IssuedTimestamp,
             Some(_) if self.needs_recent_timestamp() => return Need::RecentTimestamp,
             Some(_) | None => {}
         }

@@ -1,8 +1,7 @@
-//! The session of requests that come without one.
+//! The node's own client session, for requests that come without one.
 //!
-//! A partition remembers the outcomes of a client's newest requests, so ids must not run far ahead
-//! of a request that is still under way: its id would count as forgotten. A request therefore waits
-//! for its turn while the oldest one under way is too far behind.
+//! A partition keeps only the outcomes of a client's newest requests. If ids ran far ahead of a request in flight, its id would expire. So
+//! a new request waits while the oldest one in flight is too far behind.
 
 use std::{
     collections::BTreeSet,
@@ -20,10 +19,10 @@ use tokio::sync::Notify;
 use super::prepare::{Session, Write};
 use crate::routing::Router;
 
-/// Ids from the oldest request under way to the newest, at most. Tests reach it soon.
+/// The maximum span of the ids in flight. It is small in tests, so that they reach it.
 const SPAN_MAX: u64 = if cfg!(test) { 16 } else { SESSION_OUTCOMES_MAX as u64 / 2 };
 
-/// A session of this process, under a client id that nobody else has.
+/// A session of this process, with a unique client id.
 #[derive(Debug, Default)]
 pub struct OwnSession {
     client_id: OnceLock<String>,
@@ -34,10 +33,10 @@ pub struct OwnSession {
 #[derive(Debug, Default)]
 struct Ids {
     last: u64,
-    under_way: BTreeSet<u64>,
+    in_flight: BTreeSet<u64>,
 }
 
-/// A request's place in the session, until it is dropped.
+/// A request's slot in the session, held until it is dropped.
 #[derive(Debug)]
 pub struct Turn<'a> {
     owner: &'a OwnSession,
@@ -45,16 +44,16 @@ pub struct Turn<'a> {
 }
 
 impl OwnSession {
-    /// The next request's place in the session; waits while too many are under way.
+    /// Reserves the next request id, waiting while the window is full.
     ///
     /// # Errors
-    /// Where the system gives no random bytes for the client id.
+    /// If the system gives no random bytes for the client id.
     pub async fn turn(&self) -> Result<Turn<'_>, ClusterError> {
         let client_id = self.client_id()?;
         loop {
             let ended = self.ended.notified();
             tokio::pin!(ended);
-            // Listening before looking: an end in between is not missed.
+            // Register for the notification before checking, so that no wakeup is lost.
             ended.as_mut().enable();
             if let Some((request_id, acked_below)) = self.ids().take() {
                 let session = Session { client_id: client_id.to_owned(), request_id, acked_below };
@@ -75,10 +74,10 @@ impl OwnSession {
         Ok(router.execute_write(Write::new(turn.session(), operation, hint)).await)
     }
 
-    /// The name.
+    /// The client id, generated on first use.
     ///
     /// # Errors
-    /// Where the system gives no random bytes for it.
+    /// If the system gives no random bytes for it.
     pub(crate) fn client_id(&self) -> Result<&str, ClusterError> {
         if let Some(client_id) = self.client_id.get() {
             return Ok(client_id);
@@ -99,12 +98,12 @@ impl Ids {
     /// The next id, and the id below which every request has ended.
     fn take(&mut self) -> Option<(u64, u64)> {
         let next = self.last + 1;
-        let oldest = self.under_way.first().copied().unwrap_or(next);
+        let oldest = self.in_flight.first().copied().unwrap_or(next);
         if next - oldest >= SPAN_MAX {
             return None;
         }
         self.last = next;
-        self.under_way.insert(next);
+        self.in_flight.insert(next);
         Some((next, oldest))
     }
 }
@@ -117,7 +116,7 @@ impl Turn<'_> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.owner.ids().under_way.remove(&self.session.request_id);
+        self.owner.ids().in_flight.remove(&self.session.request_id);
         self.owner.ended.notify_waiters();
     }
 }

@@ -1,7 +1,7 @@
-//! A write of a call of its own: what a client that sends one at a time asks for.
+//! The fast path for a write that is a call of its own.
 //!
-//! Nearly always this node leads the partition and the first attempt succeeds. That takes one channel and
-//! one timer; everything else goes on in a [`Pipeline`].
+//! Usually this node leads the partition and the first attempt succeeds, which takes one channel and one timer. All other cases continue in
+//! a [`Pipeline`].
 
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ impl Router {
             prepared => return self.in_pipeline(|pipeline| pipeline.admit(prepared)).await,
         };
         let deadline = Instant::now() + self.deadline;
-        // Before the proposal, so that no change after it is missed.
+        // Subscribe before proposing, so that no later leader change is missed.
         let leaders = self.handle.shared.changes.subscribe();
         let (to, answer) = oneshot::channel();
         let proposal = Command::Propose {
@@ -74,17 +74,17 @@ impl Router {
         };
         match attempt {
             Attempt::Answered(mut response) if response.success => {
-                self.sign(&mut response);
+                self.add_routing_hints(&mut response);
                 response
             }
             attempt => {
-                self.in_pipeline(|pipeline| pipeline.take_up(write, (partition, command), deadline, attempt))
+                self.in_pipeline(|pipeline| pipeline.take_over(write, (partition, command), deadline, attempt))
                     .await
             }
         }
     }
 
-    /// In a box: a call's future is copied several times on its way, and few calls need this part.
+    /// Boxed, because a call's future is copied several times, and few calls need this part.
     fn in_pipeline(
         self: &Arc<Self>,
         begin: impl FnOnce(&mut Pipeline),
@@ -94,8 +94,8 @@ impl Router {
         Box::pin(async move { pipeline.next().await })
     }
 
-    /// Waits for the answer to a proposal, but no longer than this node leads: the next leader may tell sooner, and
-    /// the session makes it safe to ask.
+    /// Waits for a proposal's result, but only while this node leads: the next leader may respond sooner, and the session makes the retry
+    /// safe.
     async fn answer_or_successor(
         &self,
         partition: PartitionId,

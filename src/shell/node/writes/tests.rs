@@ -1,4 +1,4 @@
-//! Pipelines in front of a driver whose answers the test chooses.
+//! Tests of pipelines against a mock driver with scripted results.
 
 use std::{
     collections::BTreeMap,
@@ -42,14 +42,14 @@ use crate::{
 
 const PARTITIONS: u32 = 4;
 
-/// A store in which every node asked for lives, but the dead ones.
+/// A store in which every node is live, except those in `dead`.
 #[derive(Debug, Default)]
-struct Living {
+struct MockStore {
     dead: Vec<Cid>,
-    questions: AtomicU64,
+    lookups: AtomicU64,
 }
 
-impl LocalReads for Living {
+impl LocalReads for MockStore {
     fn copy_page(&self, _: PartitionId, _: &PageRequest) -> Result<PageReply, ClusterError> {
         unreachable!("the tests copy nothing")
     }
@@ -70,7 +70,7 @@ impl LocalReads for Living {
         Ok(None)
     }
     fn generations(&self, _: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError> {
-        self.questions.fetch_add(1, Ordering::Relaxed);
+        self.lookups.fetch_add(1, Ordering::Relaxed);
         Ok(cids.iter().map(|cid| u64::from(!self.dead.contains(cid)) * 3).collect())
     }
     fn holders(
@@ -80,9 +80,9 @@ impl LocalReads for Living {
     ) -> Result<std::collections::BTreeSet<kotoba_txn::Holder>, ClusterError> {
         Ok(Default::default())
     }
-    /// Nodes live until the number 9.
+    /// Nodes get a new generation at timestamp 9.
     fn target_lives(&self, _: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
-        self.questions.fetch_add(1, Ordering::Relaxed);
+        self.lookups.fetch_add(1, Ordering::Relaxed);
         Ok(targets.iter().map(|(_, number)| 3 + u64::from(*number >= 9)).collect())
     }
     fn live(&self, _: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
@@ -155,7 +155,7 @@ impl LocalReads for Living {
 /// What the driver was asked to propose, in order.
 type Proposals = Arc<Mutex<Vec<(GroupId, Bytes)>>>;
 
-/// What node `a` knows in a cluster of these nodes, all of whose groups it leads.
+/// The shared state of node `a`, which leads all groups of a cluster of these nodes.
 pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
     let member = |(number, name): (u8, &&str)| GenesisMember {
         node_id: NodeId::from(*name),
@@ -184,11 +184,10 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
     shared
 }
 
-/// A router of a cluster of one that leads everything; `answer` is told how many proposals
-/// came before.
+/// The router of a single-node cluster. `answer` gets the number of earlier proposals.
 fn router(
     deadline: Duration,
-    reads: Arc<Living>,
+    reads: Arc<MockStore>,
     mut answer: impl FnMut(usize) -> ProposalResult + Send + 'static,
 ) -> (Arc<Router>, Proposals) {
     let dir = tempfile::tempdir().expect("there is room for a directory");
@@ -328,10 +327,10 @@ async fn every_write_of_a_pipeline_is_answered_once() {
 }
 
 #[tokio::test]
-async fn edges_carry_the_life_of_their_target_and_targets_are_asked_for_together() {
+async fn edges_carry_the_generation_of_their_target_and_lookups_are_batched() {
     const EDGES: u64 = 200;
     let (alive, dead) = (Cid::of(b"alive"), Cid::of(b"dead"));
-    let reads = Arc::new(Living { dead: vec![dead], ..Living::default() });
+    let reads = Arc::new(MockStore { dead: vec![dead], ..MockStore::default() });
     let (router, proposals) = router(Duration::from_secs(20), Arc::clone(&reads), |_| applied());
     let mut pipeline = Pipeline::new(router);
     (1..=EDGES).for_each(|id| pipeline.submit(edge(id, if id == 9 { dead } else { alive }), ""));
@@ -349,8 +348,8 @@ async fn edges_carry_the_life_of_their_target_and_targets_are_asked_for_together
         };
         assert_eq!(target_generation, if target == dead { Generation::NONE } else { Generation(3) });
     }
-    let questions = reads.questions.load(Ordering::Relaxed);
-    assert!(questions < EDGES / 10, "{questions} questions for {EDGES} edges");
+    let lookups = reads.lookups.load(Ordering::Relaxed);
+    assert!(lookups < EDGES / 10, "{lookups} lookups for {EDGES} edges");
 }
 
 #[tokio::test]
@@ -391,7 +390,7 @@ fn damage(handle: &NodeHandle, group: GroupId) {
 }
 
 #[tokio::test]
-async fn nobody_waits_where_the_only_replica_is_out_of_service() {
+async fn requests_fail_at_once_if_the_only_replica_is_out_of_service() {
     let hour = Duration::from_secs(3600);
     let (router, proposals) = router(hour, Arc::default(), |_| applied());
     (0..=PARTITIONS).for_each(|group| damage(&router.handle, GroupId(group)));
@@ -404,7 +403,7 @@ async fn nobody_waits_where_the_only_replica_is_out_of_service() {
         assert_eq!((response.success, code(&response)), (false, Some(ErrorCode::DataDirDamaged)));
         assert!(response.error_message.contains("entry 7 cannot be read"), "{response:?}");
     }
-    let read = router.living(PartitionId(0), vec![Cid::of(b"node")]);
+    let read = router.live_generations(PartitionId(0), vec![Cid::of(b"node")]);
     let read = tokio::time::timeout(at_once, read).await.expect("an answer").expect_err("nobody has it");
     assert_eq!(read.code(), ErrorCode::DataDirDamaged);
     let round = router.barriers.confirm(GroupId(1), hour);
@@ -424,14 +423,14 @@ fn requests_for_a_replica_out_of_service_go_to_other_nodes() {
     let others: Vec<Route> = (0..4).map(|attempt| routing.route(damaged, attempt)).collect();
     assert!(others.contains(&Route::Peer(PeerId(2))) && others.contains(&Route::Peer(PeerId(3))));
     assert!(!others.contains(&Route::Here) && !others.contains(&Route::Nobody));
-    assert_eq!(routing.dead_end(damaged), None, "others may answer");
+    assert_eq!(routing.permanent_failure(damaged), None, "others may answer");
     routing.learn(damaged, "127.0.0.1:3");
     assert_eq!(routing.route(damaged, 0), Route::Peer(PeerId(3)), "who leads is learnt from answers");
     assert_eq!(routing.route(sound, 0), Route::Here, "other groups are as before");
 }
 
-/// One at the current feature level that knows this number, and whose partitions write at that one.
-fn numbered(known: u64, written: u64, reads: Arc<Living>) -> (Arc<Router>, Proposals) {
+/// A router at the current feature level that knows the timestamp `known`, and whose partitions write at `written`.
+fn router_with_timestamps(known: u64, written: u64, reads: Arc<MockStore>) -> (Arc<Router>, Proposals) {
     let (router, proposals) = router(Duration::from_secs(20), reads, move |_| {
         let mut applied = applied()?;
         if let AppliedOutcome::Graph(_, report) = &mut applied.outcome {
@@ -446,23 +445,23 @@ fn numbered(known: u64, written: u64, reads: Arc<Living>) -> (Arc<Router>, Propo
 }
 
 #[tokio::test]
-async fn an_edge_with_a_new_number_looks_at_its_target_again() {
-    for (known, written, looks, code) in [(0, 0, 1, ""), (5, 5, 1, ""), (0, 5, 2, ""), (5, 9, 2, "KDB-0007")]
+async fn an_edge_with_a_new_timestamp_rechecks_its_target() {
+    for (known, written, checks, code) in [(0, 0, 1, ""), (5, 5, 1, ""), (0, 5, 2, ""), (5, 9, 2, "KDB-0007")]
     {
-        let reads = Arc::new(Living::default());
-        let (router, _) = numbered(known, written, Arc::clone(&reads));
+        let reads = Arc::new(MockStore::default());
+        let (router, _) = router_with_timestamps(known, written, Arc::clone(&reads));
         let response = router.execute(edge(1, Cid::of(b"target")), "").await;
-        assert_eq!((reads.questions.load(Ordering::Relaxed), response.error_code.as_str()), (looks, code));
+        assert_eq!((reads.lookups.load(Ordering::Relaxed), response.error_code.as_str()), (checks, code));
     }
 }
 
 #[tokio::test]
-async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
-    let (router, proposals) = numbered(5, 0, Arc::default());
-    let ((errands, mut asked), shared) = (mpsc::unbounded_channel(), Arc::clone(&router.handle.shared));
-    router.hooks.set(errands).expect("the first");
+async fn a_clients_timestamp_raises_no_clock_beyond_the_oracle() {
+    let (router, proposals) = router_with_timestamps(5, 0, Arc::default());
+    let ((hooks, mut requests), shared) = (mpsc::unbounded_channel(), Arc::clone(&router.handle.shared));
+    router.hooks.set(hooks).expect("the first");
     tokio::spawn(async move {
-        while let Some((_, reply)) = asked.recv().await {
+        while let Some((_, reply)) = requests.recv().await {
             shared.default_database.known.fetch_add(10, Ordering::Relaxed);
             reply.send(Ok(())).expect("it waits");
         }
@@ -478,7 +477,7 @@ async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
 }
 
 #[tokio::test]
-async fn a_clients_number_is_not_dropped_by_a_node_that_has_not_heard_of_transactions() {
+async fn a_clients_timestamp_is_not_dropped_by_a_node_unaware_of_transactions() {
     let (router, proposals) = router(Duration::from_millis(200), Arc::default(), |_| applied());
     let early = router.execute(ClientRequest { after: 5, ..create(1) }, "").await;
     assert_eq!(code(&early), Some(ErrorCode::Unavailable));

@@ -1,7 +1,7 @@
-//! A recovery that has all of a transaction or nothing, from replicas that are behind each by its own amount.
+//! A transactionally consistent recovery, from replicas that lag by different amounts.
 //!
-//! Only committed entries count: the end of a log may hold a decision that a later leader has replaced. The backup names the number
-//! below which all of them are complete, and `restore` leaves out the rest.
+//! Only committed entries count: the end of a log may hold a decision that a later leader has replaced. The backup records the timestamp
+//! below which all partitions are complete, and `restore` leaves out the rest.
 
 use std::{fs::File, io::BufReader, path::Path};
 
@@ -15,7 +15,7 @@ use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
-use super::{Plan, PlannedPartition, Source, Survivor, Survivors, Workbench, save};
+use super::{Plan, PlannedPartition, Source, Survivor, Survivors, ScratchStore, save};
 use crate::backup::{MANIFEST, Manifest, Unfinished, file_name, manifest::renew_constraints};
 
 /// What the directories hold and the new cluster will not.
@@ -28,28 +28,28 @@ pub struct LeftOut {
 }
 
 impl Plan {
-    /// Like [`Plan::carry_out`], but the backup is one state of the cluster.
+    /// Like [`Plan::carry_out`], but the backup is a consistent snapshot of the cluster.
     ///
     /// # Errors
-    /// Also where a partition is lost.
+    /// Also if a partition is lost.
     pub fn carry_out_consistent(&self, backup: &Path, progress: impl Fn()) -> Result<LeftOut, ClusterError> {
         let survivors = self.survivors()?;
         let source =
             |planned: &PlannedPartition| survivors.furthest_committed(PartitionId(planned.partition));
         let sources = self.partitions.iter().map(source).collect::<Result<Vec<_>, _>>()?;
         let unfinished = Unfinished::begin(backup)?;
-        let workbench = Workbench::open(unfinished.path())?;
+        let scratch = ScratchStore::open(unfinished.path())?;
         let (mut saved, mut below) = (Vec::new(), Timestamp(u64::MAX));
         for (planned, (survivor, committed)) in self.partitions.iter().zip(sources) {
             let partition = PartitionId(planned.partition);
             let source = Source::Log(survivor, committed);
             let (file, store) =
-                save(survivors.layout(), partition, source, &workbench.store, unfinished.path())?;
+                save(survivors.layout(), partition, source, &scratch.store, unfinished.path())?;
             below = below.min(complete_below(store, survivors.group(partition))?);
             saved.push(file);
             progress();
         }
-        workbench.remove()?;
+        scratch.remove()?;
         let mut left_out = LeftOut::default();
         for (planned, file) in self.partitions.iter().zip(&saved) {
             left_out.entries += planned.index.saturating_sub(file.index);
@@ -90,7 +90,7 @@ impl Survivors {
     }
 }
 
-fn versions_from(number: Timestamp, partition: PartitionId, path: &Path) -> Result<u64, ImportError> {
+fn versions_from(timestamp: Timestamp, partition: PartitionId, path: &Path) -> Result<u64, ImportError> {
     let (group, open) = (partition.group(), || File::open(path).map(BufReader::new));
-    Cut::survey(group, &mut open()?, Some(number))?.versions_left_out(group, &mut open()?)
+    Cut::survey(group, &mut open()?, Some(timestamp))?.versions_left_out(group, &mut open()?)
 }

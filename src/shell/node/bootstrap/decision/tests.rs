@@ -8,8 +8,8 @@ const A: &str = "127.0.0.1:1";
 const B: &str = "127.0.0.1:2";
 const C: &str = "127.0.0.1:3";
 
-fn own() -> Own {
-    Own { node_id: NodeId::from("a"), incarnation: Incarnation([1; 16]) }
+fn own() -> LocalNode {
+    LocalNode { node_id: NodeId::from("a"), incarnation: Incarnation([1; 16]) }
 }
 
 fn plan() -> Plan {
@@ -92,11 +92,11 @@ fn a_node_without_peers_begins_at_once() {
 }
 
 #[test]
-fn all_who_agree_begin_the_same_cluster() {
+fn agreeing_nodes_found_the_same_cluster() {
     let all = [("a", A, 1), ("b", B, 2), ("c", C, 3)];
     for (name, address, incarnation) in all {
-        let own = Own { node_id: NodeId::from(name), incarnation: Incarnation([incarnation; 16]) };
-        // Each was told the others in another order, and one of them also itself.
+        let own = LocalNode { node_id: NodeId::from(name), incarnation: Incarnation([incarnation; 16]) };
+        // The list is unordered, and includes the node itself.
         let plan = Plan::new(address.into(), [C.into(), A.into(), B.into()], 8, 3);
         let others = all.into_iter().filter(|(other, _, _)| *other != name);
         let answers = others.map(|(n, a, i)| (a.to_owned(), said(hello(n, a, i)))).collect();
@@ -105,7 +105,7 @@ fn all_who_agree_begin_the_same_cluster() {
 }
 
 #[test]
-fn everybody_has_to_answer() {
+fn every_peer_must_respond() {
     assert_eq!(codes(decide(&own(), &plan(), &answers(said(b()), silent()))), [ErrorCode::PeersDown]);
     assert_eq!(codes(decide(&own(), &plan(), &answers(silent(), silent()))).len(), 2);
     let unasked = BTreeMap::from([(B.to_owned(), said(b()))]);
@@ -119,7 +119,7 @@ fn a_peer_of_another_version_is_waited_for() {
 }
 
 #[test]
-fn everybody_has_to_be_told_the_same() {
+fn every_peer_must_have_the_same_configuration() {
     type Change = fn(&mut PeerHello);
     let cases: [(&str, Change); 5] = [
         ("addresses", |h| h.addresses = vec![A.into(), C.into()]),
@@ -137,7 +137,7 @@ fn everybody_has_to_be_told_the_same() {
 }
 
 #[test]
-fn who_is_expected_has_to_be_there() {
+fn the_expected_node_must_be_at_its_address() {
     let expecting = |name: &str| plan().expecting([(C.to_owned(), NodeId::from(name))]);
     let all = answers(said(b()), said(c()));
     assert_eq!(decide(&own(), &expecting("c"), &all), Decision::Found(whole()));
@@ -160,23 +160,23 @@ fn one_id_for_two_nodes_is_refused() {
 #[test]
 fn a_late_first_member_adopts_what_one_peer_has_begun() {
     let began = said(in_cluster(b(), &whole()));
-    // The third one is down, or has not noticed yet; the first members are known all the same.
+    // The third node is down or has not noticed yet, but the first members are known anyway.
     for third in [silent(), said(c()), said(in_cluster(c(), &whole()))] {
         assert_eq!(decide(&own(), &plan(), &answers(began.clone(), third)), Decision::Adopt(whole()));
     }
-    // What it was told by its own command line does not count any more.
+    // Its own command line no longer matters.
     let otherwise = Plan::new(A.into(), [B.into(), C.into()], 99, 1);
     assert_eq!(decide(&own(), &otherwise, &answers(began, silent())), Decision::Adopt(whole()));
 }
 
 #[test]
 fn a_wiped_node_joins_and_never_begins() {
-    let wiped = Own { incarnation: Incarnation([99; 16]), ..own() };
+    let wiped = LocalNode { incarnation: Incarnation([99; 16]), ..own() };
     let began = said(in_cluster(b(), &whole()));
     for third in [silent(), said(c()), said(in_cluster(c(), &whole()))] {
         assert_eq!(decide(&wiped, &plan(), &answers(began.clone(), third)), Decision::Join(whole()));
     }
-    // While nobody who knows the cluster answers, it waits.
+    // It waits while no member of the cluster responds.
     assert_eq!(codes(decide(&wiped, &plan(), &answers(silent(), said(c())))), [ErrorCode::PeersDown]);
 }
 
@@ -196,20 +196,20 @@ fn peers_in_two_clusters_are_waited_for() {
     assert_eq!(codes(decide(&own(), &plan(), &both)), [ErrorCode::PeerOfOtherCluster]);
 }
 
-/// Nodes decide one after the other, at any moment a node may be wiped (a new incarnation, as long
-/// as it is in no cluster); whatever the order, no two clusters can both have a majority.
+/// Nodes decide in any order, and a node may be wiped at any time, which gives it a new incarnation without a cluster. No two clusters can
+/// both have a majority.
 #[test]
 fn two_racing_nodes_never_make_two_clusters_that_serve() {
     use proptest::{prelude::*, test_runner::TestRunner};
 
     #[derive(Clone, Copy, Debug)]
     enum Step {
-        Look { who: usize, at: usize },
+        Handshake { who: usize, at: usize },
         Decide(usize),
         Wipe(usize),
     }
     let step = prop_oneof![
-        6 => (0..3_usize, 0..3_usize).prop_map(|(who, at)| Step::Look { who, at }),
+        6 => (0..3_usize, 0..3_usize).prop_map(|(who, at)| Step::Handshake { who, at }),
         3 => (0..3_usize).prop_map(Step::Decide),
         1 => (0..3_usize).prop_map(Step::Wipe),
     ];
@@ -222,7 +222,7 @@ fn two_racing_nodes_never_make_two_clusters_that_serve() {
         let mut seen: [BTreeMap<String, Answer>; 3] = Default::default();
         for step in steps {
             match step {
-                Step::Look { who, at } if who != at => {
+                Step::Handshake { who, at } if who != at => {
                     let (name, address) = nodes[at];
                     let mut answer = hello(name, address, incarnations[at]);
                     if let Some(genesis) = &clusters[at] {
@@ -230,10 +230,10 @@ fn two_racing_nodes_never_make_two_clusters_that_serve() {
                     }
                     seen[who].insert(address.to_owned(), said(answer));
                 }
-                Step::Look { .. } => {}
+                Step::Handshake { .. } => {}
                 Step::Decide(who) if clusters[who].is_none() => {
                     let (name, address) = nodes[who];
-                    let own = Own {
+                    let own = LocalNode {
                         node_id: NodeId::from(name),
                         incarnation: Incarnation([incarnations[who]; 16]),
                     };
@@ -255,7 +255,7 @@ fn two_racing_nodes_never_make_two_clusters_that_serve() {
                 }
             }
         }
-        // A node counts for a cluster where it is in it under the incarnation the cluster knows.
+        // A node counts for a cluster if it is a member under the incarnation that the cluster knows.
         let mut backers: BTreeMap<ClusterId, usize> = BTreeMap::new();
         for (who, genesis) in clusters.iter().enumerate() {
             let Some(genesis) = genesis else { continue };
@@ -285,7 +285,7 @@ fn resumes(answers: &BTreeMap<String, Answer>) -> Resumption {
 fn refusal(resumption: Resumption) -> ErrorCode {
     match resumption {
         Resumption::Refuse(reason) => reason.code,
-        Resumption::Go(doubts) => panic!("refuses, not {doubts:?}"),
+        Resumption::Continue(warnings) => panic!("refuses, not {warnings:?}"),
     }
 }
 
@@ -293,7 +293,7 @@ fn refusal(resumption: Resumption) -> ErrorCode {
 fn a_directory_with_a_cluster_waits_for_nobody() {
     let not_ready = Answer::Refused(Reason::new(ErrorCode::Unavailable, "not yet"));
     for other in [silent(), said(c()), not_ready, said(in_cluster(c(), &whole()))] {
-        assert_eq!(resumes(&answers(silent(), other)), Resumption::Go(Vec::new()));
+        assert_eq!(resumes(&answers(silent(), other)), Resumption::Continue(Vec::new()));
     }
 }
 
@@ -303,14 +303,14 @@ fn a_directory_of_another_cluster_than_the_peers_is_refused() {
     let stranger = || said(in_cluster(c(), &other));
     assert_eq!(refusal(resumes(&answers(silent(), stranger()))), ErrorCode::DataDirOfOtherCluster);
     assert_eq!(refusal(resumes(&answers(said(b()), stranger()))), ErrorCode::DataDirOfOtherCluster);
-    // One that is among its own may be told of strangers, too.
-    let Resumption::Go(doubts) = resumes(&answers(said(in_cluster(b(), &whole())), stranger())) else {
+    // A node that reaches its own cluster only warns about foreign peers.
+    let Resumption::Continue(warnings) = resumes(&answers(said(in_cluster(b(), &whole())), stranger())) else {
         panic!("goes on");
     };
-    assert_eq!(doubts.iter().map(|doubt| doubt.code).collect::<Vec<_>>(), [ErrorCode::PeerOfOtherCluster]);
-    // Who answers where a member was long ago, and the operator does not say it is one, is nobody's matter.
+    assert_eq!(warnings.iter().map(|warning| warning.code).collect::<Vec<_>>(), [ErrorCode::PeerOfOtherCluster]);
+    // A foreign node at a former member's address is ignored, unless the operator lists it as a peer.
     let elsewhere = BTreeMap::from([("127.0.0.1:9".to_owned(), stranger())]);
-    assert_eq!(resumes(&elsewhere), Resumption::Go(Vec::new()));
+    assert_eq!(resumes(&elsewhere), Resumption::Continue(Vec::new()));
 }
 
 #[test]
@@ -322,22 +322,22 @@ fn a_replaced_directory_is_refused() {
     let mut newer = in_cluster(hello("a", C, 9), &whole());
     newer.cluster.as_mut().expect("a cluster").peer = PeerId(4);
     assert_eq!(refusal(resumes(&answers(silent(), said(newer.clone())))), ErrorCode::Superseded);
-    // An older one that still runs will learn of it itself.
+    // An older directory that still runs finds that out itself.
     newer.cluster.as_mut().expect("a cluster").peer = PeerId(0);
-    assert_eq!(resumes(&answers(silent(), said(newer))), Resumption::Go(Vec::new()));
+    assert_eq!(resumes(&answers(silent(), said(newer))), Resumption::Continue(Vec::new()));
 }
 
 #[test]
 fn a_copy_of_a_directory_that_runs_is_refused() {
     let copy = |address| said(in_cluster(hello("a", address, 1), &whole()));
     assert_eq!(refusal(resumes(&answers(silent(), copy(C)))), ErrorCode::NodeIdMismatch);
-    // This node itself, by another name of its address.
-    assert_eq!(resumes(&answers(silent(), copy(A))), Resumption::Go(Vec::new()));
+    // This node itself, under an alias of its address.
+    assert_eq!(resumes(&answers(silent(), copy(A))), Resumption::Continue(Vec::new()));
 }
 
 #[test]
 fn a_second_node_under_a_members_name_is_refused() {
-    let second = Own { incarnation: Incarnation([99; 16]), ..own() };
+    let second = LocalNode { incarnation: Incarnation([99; 16]), ..own() };
     let first = said(in_cluster(hello("a", C, 1), &whole()));
     match decide(&second, &plan(), &answers(said(in_cluster(b(), &whole())), first)) {
         Decision::Refuse(reason) => assert_eq!(reason.code, ErrorCode::NodeIdMismatch),

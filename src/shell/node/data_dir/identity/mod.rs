@@ -1,16 +1,14 @@
-//! Who a data directory belongs to.
+//! The identity of a data directory: its node and its cluster.
 //!
-//! `identity.json` is the first file of a data directory. It holds the node's name, the
-//! directory's [`Incarnation`] (random bytes, drawn once) and, as soon as there is a cluster, what
-//! the cluster began as. It is replaced as a whole: written under another name, flushed, renamed
-//! over the old one, and the directory flushed, so that a crash leaves the old or the new file.
+//! `identity.json` is the first file of a data directory. It holds the node's name, the directory's [`Incarnation`] (random bytes,
+//! generated once) and, once there is a cluster, its genesis. It is replaced atomically: write a temporary file, flush, rename, and flush
+//! the directory. So a crash leaves the old or the new file.
 //!
-//! Formats differ in their number only. A higher one stands where the directory holds, or may soon hold, what programs that
-//! know earlier ones only would misread: those refuse it at once ([`Identity::mark`]).
+//! Formats differ only in their number. It is raised when the directory holds, or may soon hold, data that older programs would misread, so
+//! that they refuse it at once ([`Identity::mark`]).
 //!
-//! Two promises hang on it. The incarnation is durable before anybody hears of it, so that a name
-//! once answered stands for this directory and no other; and the cluster is durable before a group
-//! starts, so that a node that may have voted never bootstraps again.
+//! Two invariants depend on the file. The incarnation is durable before any peer learns it, so it always names this directory. The cluster
+//! is durable before a group starts, so a node that may have voted never bootstraps again.
 
 use std::{
     io,
@@ -32,11 +30,11 @@ use thiserror::Error;
 use super::sync_dir;
 
 pub const FILE: &str = "identity.json";
-/// The log's directory: where it exists, the identity must.
+/// The WAL's directory. If it exists, so must the identity.
 const LOG: &str = "wal";
-/// What a new directory has, and every program reads.
+/// The format of a new directory, which every program reads.
 const FORMAT: u32 = 1;
-/// The last one that this program reads.
+/// The highest format that this program reads.
 const FORMAT_MAX: u32 = format_of(FeatureLevel::CURRENT);
 
 /// The format of directories in a cluster of this feature level.
@@ -44,58 +42,53 @@ pub const fn format_of(level: FeatureLevel) -> u32 {
     level.number()
 }
 
-/// Held from reading the file of a running node to writing it again: who does that keeps what the others wrote.
+/// Serializes read-modify-write cycles of the file in a running node, so that no update is lost.
 static REWRITING: Mutex<()> = Mutex::new(());
 
-/// What a cluster began as.
+/// A cluster's initial configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Genesis {
     /// Its first members, sorted.
     pub(crate) members: Vec<GenesisMember>,
-    /// Its partitions.
     pub partition_count: u32,
     /// Replicas a partition should have.
     pub replication_factor: u32,
 }
 
 impl Genesis {
-    /// The meta group's first state.
+    /// The meta group's initial state.
     ///
     /// # Errors
-    /// Where no cluster can begin like this.
+    /// If the configuration is invalid.
     pub(crate) fn state(&self) -> Result<MetaState, GenesisError> {
         MetaState::genesis(&self.members, self.partition_count, self.replication_factor)
     }
 }
 
-/// How this directory came to its cluster.
+/// How this directory entered its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// It is one of the first members.
     Founder,
-    /// It was let into a cluster that was there: the meta group's state (encoded) as it was then.
-    /// Until the meta group's log has arrived here, this tells who the peers are.
+    /// It joined an existing cluster, whose encoded meta state was this. It lists the peers until the meta group's log has arrived.
     Joined { meta_state: Vec<u8> },
 }
 
 /// The cluster a directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The cluster.
     pub cluster_id: ClusterId,
-    /// This directory's number in it.
+    /// This directory's id in the cluster.
     pub peer: PeerId,
-    /// What the cluster began as.
     pub genesis: Genesis,
-    /// How the directory came to it.
     pub(crate) origin: Origin,
 }
 
 impl Membership {
-    /// The meta group's state to begin with, until its log tells a later one.
+    /// The meta state to start with, until the log has a later one.
     ///
     /// # Errors
-    /// Where what is on disk makes none.
+    /// If the stored state is invalid.
     pub fn first_state(&self) -> Result<MetaGroup, IdentityError> {
         match &self.origin {
             Origin::Founder => Ok(MetaGroup::new(self.genesis.state()?, FeatureLevel::FIRST)),
@@ -108,7 +101,7 @@ impl Membership {
 #[derive(Debug, Error)]
 #[doc(hidden)]
 pub enum IdentityError {
-    /// Another node's.
+    /// It belongs to another node.
     #[error("{} belongs to node {found}, not to {wanted}", dir.display())]
     OtherNode { dir: PathBuf, found: NodeId, wanted: NodeId },
     /// It is a member of another cluster already.
@@ -117,19 +110,19 @@ pub enum IdentityError {
     /// Written by another version of the program.
     #[error("{} has format {found}, this program reads formats up to {FORMAT_MAX}", path.display())]
     Version { path: PathBuf, found: u32 },
-    /// The file is not what was written.
+    /// The file is corrupt.
     #[error("{} is damaged: {problem}", path.display())]
     Damaged { path: PathBuf, problem: String },
-    /// The directory has a log, but nothing says whose it is.
+    /// The directory has a log, but no identity.
     #[error("{} has a log but no {FILE}", dir.display())]
     LogWithoutIdentity { dir: PathBuf },
     /// The operating system refused.
     #[error("cannot {what} {}: {error}", path.display())]
     Unwritable { what: &'static str, path: PathBuf, error: io::Error },
-    /// No cluster can begin like this.
+    /// The genesis is invalid.
     #[error(transparent)]
     Genesis(#[from] GenesisError),
-    /// The state it began with is not readable.
+    /// The stored meta state cannot be decoded.
     #[error("the meta group's state in {FILE} is not readable: {0}")]
     MetaState(#[from] DecodeError),
 }
@@ -160,10 +153,10 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Opens the directory of a node, or begins it. What it returns is durable.
+    /// Opens or creates a node's directory. The returned identity is durable.
     ///
     /// # Errors
-    /// Where the directory is not this node's, not readable, not writable, or damaged.
+    /// If the directory is not this node's, not readable, not writable, or damaged.
     pub fn open(dir: &Path, node_id: &NodeId) -> Result<Self, IdentityError> {
         create_dir(dir)?;
         let path = dir.join(FILE);
@@ -174,21 +167,21 @@ impl Identity {
         }
     }
 
-    /// The identity of a directory that is there, whichever node's it is.
+    /// Reads the identity of an existing directory of any node.
     ///
     /// # Errors
-    /// Where there is none, or it is damaged.
+    /// If there is none, or it is damaged.
     #[cfg(not(madsim))]
     pub(crate) fn of(dir: &Path) -> Result<Self, IdentityError> {
         let (_, record) = read(dir)?;
         Self::of_record(dir, record)
     }
 
-    /// Keeps programs that cannot do a feature level from opening a directory, durably and for good. Repeating it
-    /// changes nothing. To be called before anything is written there that they would misread.
+    /// Durably and permanently locks out programs that do not support a feature level. It is idempotent, and must precede any write that
+    /// they would misread.
     ///
     /// # Errors
-    /// Where the directory has no identity, or it cannot be written: it has the old format or the new one then.
+    /// If the directory has no identity, or it cannot be written. It then has the old format or the new one.
     pub fn mark(dir: &Path, level: FeatureLevel) -> Result<(), IdentityError> {
         let _turn = REWRITING.lock().unwrap_or_else(PoisonError::into_inner);
         let (format, record) = read(dir)?;
@@ -199,12 +192,11 @@ impl Identity {
         &self.dir
     }
 
-    /// The node's name.
     pub fn node_id(&self) -> &NodeId {
         &self.node_id
     }
 
-    /// The directory's own random bytes; also fit to name its log.
+    /// The directory's random id, which also identifies its log.
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
@@ -214,12 +206,11 @@ impl Identity {
         self.membership.as_ref()
     }
 
-    /// Makes this directory one of the first members of a cluster, durably. Repeating it changes
-    /// nothing.
+    /// Durably makes this directory one of the first members of a cluster. It is idempotent.
     ///
     /// # Errors
-    /// Where it belongs to another cluster, is not among the members, or cannot be written. Unless
-    /// the write itself failed, nothing was changed; after a failed write the next open tells.
+    /// If it belongs to another cluster, is not among the members, or cannot be written. Nothing is changed unless the write itself failed,
+    /// in which case the next open shows the result.
     pub(crate) fn found(&mut self, genesis: Genesis) -> Result<&Membership, IdentityError> {
         let state = genesis.state()?;
         let peer = state.member_by_incarnation(self.incarnation).map(|(peer, _)| peer).ok_or_else(|| {
@@ -228,11 +219,10 @@ impl Identity {
         self.settle(Membership { cluster_id: state.cluster_id, peer, genesis, origin: Origin::Founder })
     }
 
-    /// Makes this directory a member of a cluster that is there, durably. Repeating it with a later meta
-    /// state keeps the first.
+    /// Durably makes this directory a member of an existing cluster. Repeating it with a later meta state keeps the first.
     ///
     /// # Errors
-    /// Where it belongs to another cluster or cannot be written.
+    /// If it belongs to another cluster or cannot be written.
     pub(crate) fn join(
         &mut self,
         genesis: Genesis,
@@ -243,11 +233,10 @@ impl Identity {
         self.settle(Membership { cluster_id, peer, genesis, origin: Origin::Joined { meta_state } })
     }
 
-    /// The replica of the meta group begins anew in a directory that is a member: until its log has arrived, this
-    /// tells who the peers are. Durable when it returns.
+    /// Durably stores the meta state with which a member's meta replica starts afresh. It lists the peers until the log has arrived.
     ///
     /// # Errors
-    /// Where it cannot be written: the old state or the new one is there then.
+    /// If it cannot be written. The file then has the old state or the new one.
     pub fn follow_anew(&mut self, meta_state: Vec<u8>) -> Result<(), IdentityError> {
         let present = self.membership.clone().expect("only members have a meta group");
         let membership = Membership { origin: Origin::Joined { meta_state }, ..present };
@@ -347,7 +336,7 @@ struct Envelope {
     identity: Record,
 }
 
-/// All that a file of any format has in common.
+/// The fields that all formats share.
 #[derive(Deserialize)]
 struct AnyFormat {
     format: u32,
@@ -369,7 +358,7 @@ struct MembershipRecord {
     partition_count: u32,
     replication_factor: u32,
     members: Vec<MemberRecord>,
-    /// Base64; present where the directory was let into a cluster that was there.
+    /// Base64; present if the directory has joined an existing cluster.
     meta_state: Option<String>,
 }
 
@@ -382,7 +371,7 @@ struct MemberRecord {
 }
 
 impl Record {
-    /// The format and what the file says.
+    /// Returns the format and the record.
     fn parse(path: &Path, bytes: &[u8]) -> Result<(u32, Self), IdentityError> {
         let damaged = |problem: String| IdentityError::Damaged { path: path.into(), problem };
         let probe: AnyFormat = serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
@@ -450,7 +439,7 @@ impl MembershipRecord {
 fn create_dir(dir: &Path) -> Result<(), IdentityError> {
     let unwritable = |error| IdentityError::Unwritable { what: "create", path: dir.into(), error };
     fs::create_dir_all(dir).map_err(unwritable)?;
-    // The directory's own name must survive a crash, too, whoever created it.
+    // The directory's own entry must survive a crash too, even if another process created it.
     match dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         Some(parent) => sync_dir(parent).map_err(unwritable),
         None => Ok(()),

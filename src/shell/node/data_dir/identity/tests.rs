@@ -68,7 +68,7 @@ fn a_successor_remembers_the_state_it_was_let_in_with() {
 }
 
 #[test]
-fn who_joins_above_the_first_level_keeps_older_programs_out() {
+fn joining_above_the_first_level_locks_out_older_programs() {
     let dir = temporary();
     let mut identity = Identity::open(dir.path(), &node("n1")).expect("begins");
     let genesis = genesis_with(&identity);
@@ -137,7 +137,7 @@ fn a_marked_directory_says_so_and_is_the_same_otherwise() {
     assert_eq!(format(), 2);
     Identity::mark(dir.path(), FeatureLevel::CURRENT).expect("marks");
     assert_eq!(format(), 11);
-    // The cluster is written by one who opened the directory before it was marked.
+    // This handle was opened before the directory was marked.
     let genesis = genesis_with(&identity);
     let membership = identity.found(genesis).expect("founds").clone();
     assert_eq!(format(), 11);
@@ -179,7 +179,7 @@ fn what_a_crash_left_of_a_write_is_ignored() {
 }
 
 #[test]
-fn a_log_without_an_identity_is_nobodys() {
+fn a_log_without_an_identity_is_refused() {
     let dir = temporary();
     fs::create_dir(dir.path().join(LOG)).expect("creates");
     let error = Identity::open(dir.path(), &node("n1")).expect_err("nobody's");

@@ -1,4 +1,4 @@
-//! Who watches what the driver loop does with the core: nobody, or a simulator.
+//! Hooks through which the simulator observes the driver loop's interaction with the core.
 
 #[cfg(not(madsim))]
 mod production;

@@ -1,4 +1,4 @@
-//! The simulator watches what the driver loop does with the core.
+//! The simulator's hooks into the driver loop.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,57 +8,57 @@ use kotoba_consensus::{
 };
 use kotoba_storage::wal::{GroupWrite, LogIndex, Recovery, WriteError, WriteReceipt};
 
-/// What a driver loop does with its core, as it does it.
+/// An event in a driver loop's interaction with its core.
 #[derive(Debug)]
 pub enum Moment<'a> {
-    /// The log was read back.
+    /// The WAL was recovered.
     Recovered(&'a Recovery),
-    /// A start is about to remove the logs of replicas that have ended. From now on they may be there or not.
+    /// Startup is about to delete the logs of removed replicas. From now on they may or may not exist.
     Forgets {
-        /// Under this tag.
+        /// The WAL tag of the deletions.
         tag: u64,
-        /// What is written.
+        /// The deletions.
         writes: &'a [GroupWrite],
     },
-    /// The core is in this state, not by an input: it was restarted, or told of members.
+    /// The core's state has changed without an input: by a restart or a membership update.
     Set(&'a Node),
     /// The core is about to be given an input.
     Given {
-        /// What its clock shows.
+        /// The core's time.
         now: Now,
         /// The input.
         input: &'a NodeInput,
-        /// The core, as it is before.
+        /// The core before the input.
         node: &'a Node,
     },
-    /// The core wants something; it is about to be carried out.
+    /// The core has emitted an output, which is about to be handled.
     Wants {
-        /// What.
+        /// The output.
         output: &'a NodeOutput,
         /// The core.
         node: &'a Node,
         /// The node's logs.
         log: &'a LogIndex,
     },
-    /// Everything was carried out that an input led to.
+    /// All outputs of an input were handled.
     Done(&'a Node),
-    /// A write waits for the end of the turn.
+    /// A write is queued until the end of the turn.
     Wrote {
-        /// Which.
+        /// The write.
         write: &'a GroupWrite,
         /// The node's logs, which hold its entries by now.
         log: &'a LogIndex,
     },
-    /// All writes that wait are handed to the log under this tag.
+    /// All queued writes are submitted to the WAL under this tag.
     Submitted(u64),
     /// Writes are durable, or failed.
     Completed {
-        /// The tags they were handed over under.
+        /// The tags of their submissions.
         tags: &'a [u64],
-        /// Whether they are.
+        /// The result.
         result: &'a Result<WriteReceipt, WriteError>,
     },
-    /// A group's state includes its entries up to an index.
+    /// A group has applied its entries up to an index.
     Applied {
         /// The group.
         group: GroupId,
@@ -69,19 +69,18 @@ pub enum Moment<'a> {
     },
 }
 
-/// Who watches a node. Every call comes from a task of the node it is about.
+/// Observes the nodes. Every call comes from a task of the observed node.
 pub trait Watcher: Send + Sync + 'static {
-    /// The node's driver loop did something with its core.
+    /// Reports an event of the node's driver loop.
     fn watch(&self, moment: &Moment<'_>);
 
-    /// Whether the message with entries or a chunk of a snapshot that is sent now is lost: what
-    /// `ReplicationConfig::failure_rate` asks for, as the node was given it.
+    /// Whether to drop the append or snapshot chunk being sent, given the node's `ReplicationConfig::failure_rate`.
     fn fails_replication(&self, failure_rate: f32) -> bool;
 }
 
 static WATCHER: OnceLock<Arc<dyn Watcher>> = OnceLock::new();
 
-/// Sets who watches every node of this process. Once only: one process simulates one world.
+/// Sets the watcher for all nodes of this process. It can be set only once: a process simulates one world.
 ///
 /// # Panics
 /// At a second call.
@@ -131,7 +130,7 @@ pub(crate) fn completed(tags: &[u64], result: &Result<WriteReceipt, WriteError>)
     watcher().watch(&Moment::Completed { tags, result });
 }
 
-/// Only what replicates something is lost.
+/// Only messages with entries or snapshot data are dropped.
 pub(crate) fn loses(body: &Body, failure_rate: f32) -> bool {
     let replicates = match body {
         Body::Append(append) => !append.entries.is_empty(),

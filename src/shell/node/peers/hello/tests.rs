@@ -28,7 +28,7 @@ fn found(identity: &mut Identity) {
 }
 
 #[test]
-fn an_introduction_is_understood_before_and_after_bootstrap() {
+fn a_hello_parses_before_and_after_bootstrap() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut identity = identity(&dir, "n1");
     let local = hello_of(&identity);
@@ -47,7 +47,7 @@ fn an_introduction_is_understood_before_and_after_bootstrap() {
 }
 
 #[test]
-fn a_malformed_introduction_is_refused() {
+fn a_malformed_hello_is_refused() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut identity = identity(&dir, "n1");
     found(&mut identity);
@@ -70,7 +70,7 @@ fn a_malformed_introduction_is_refused() {
 }
 
 #[test]
-fn only_who_is_registered_is_recognised() {
+fn only_registered_members_are_recognised() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut identity = identity(&dir, "n1");
     let local = hello_of(&identity);
@@ -112,7 +112,7 @@ fn only_who_is_registered_is_recognised() {
         change(&mut hello);
         assert_eq!(refused(&hello), Err(code));
     }
-    // The first released program says nothing of levels.
+    // The first release sends no feature level.
     let released = v1::Hello { feature_level: 0, ..good.clone() };
     assert_eq!(refused(&released), Ok(&record));
     assert_eq!(at(FeatureLevel::CURRENT, &released), Err(ErrorCode::ProtocolVersion));

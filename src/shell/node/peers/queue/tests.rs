@@ -172,7 +172,7 @@ async fn a_waiting_stream_is_woken() {
 fn a_probe_travels_with_other_things_and_only_the_last_one_counts() {
     let queue = PeerQueue::default();
     let connection = established(&queue);
-    // The peer's own probe is no reason for another one.
+    // A pong alone does not trigger a ping.
     queue.push_pong(connection, 7);
     let only_pong = frame(&queue, connection);
     assert_eq!((only_pong.ping, only_pong.pong), (0, 7));

@@ -1,4 +1,4 @@
-//! A queue, its disk and its partitions, with crashes and failures at any moment.
+//! Tests of the queue with a model disk and partitions, with crashes and failures at any point.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ fn update(client: u64, request_id: u64, entity: u8) -> Write {
     }
 }
 
-/// The log as a disk has it.
+/// A model of the log on disk.
 #[derive(Default)]
 struct Disk {
     start: Index,
@@ -47,14 +47,14 @@ impl Disk {
     }
 }
 
-/// Everything that was taken, and what the partitions did of it.
+/// All enqueued writes, and those that the partitions have executed.
 #[derive(Default)]
 struct World {
     disk: Disk,
     taken: Vec<Write>,
     sent: Vec<Write>,
     /// Per entity, in order. A session lets each take effect once.
-    executed: BTreeMap<Cid, Vec<Name>>,
+    executed: BTreeMap<Cid, Vec<RequestKey>>,
     now: Option<Instant>,
 }
 
@@ -74,8 +74,8 @@ impl World {
     fn execute(&mut self, write: &Write) {
         let [cid] = entities_of(&write.operation)[..] else { panic!("an update touches one entity") };
         let done = self.executed.entry(cid).or_default();
-        if !done.contains(&name_of(write)) {
-            done.push(name_of(write));
+        if !done.contains(&key_of(write)) {
+            done.push(key_of(write));
         }
     }
 }
@@ -89,7 +89,7 @@ enum Step {
     /// The same request once more, perhaps after it was delivered.
     Repeat(prop::sample::Index),
     Deliver,
-    /// One that was sent takes effect, and the answer arrives or is lost.
+    /// A sent write takes effect, and its response arrives or is lost.
     Execute {
         which: prop::sample::Index,
         answered: bool,
@@ -128,7 +128,7 @@ proptest! {
                     world.taken.push(write);
                 }
                 Step::Repeat(which) if !world.taken.is_empty() => {
-                    // One that is over is taken anew, and its session knows it.
+                    // A finished write is enqueued again, and its session deduplicates it.
                     take(&mut ledger, which.get(&world.taken)).unwrap();
                     world.save(&mut ledger, Duration::ZERO);
                 }
@@ -142,12 +142,12 @@ proptest! {
                     let lost = || ClusterError::new(ErrorCode::UnknownOutcome, "no answer");
                     let answer = answered.then_some(()).ok_or_else(lost);
                     let now = world.now();
-                    ledger.answered(&name_of(&write), answer, now);
+                    ledger.answered(&key_of(&write), answer, now);
                 }
                 Step::Fail(which) if !world.sent.is_empty() => {
                     let write = world.sent.remove(which.index(world.sent.len()));
                     let now = world.now();
-                    ledger.answered(&name_of(&write), Err(ClusterError::NoLeader), now);
+                    ledger.answered(&key_of(&write), Err(ClusterError::NoLeader), now);
                 }
                 Step::Wait(millis) => {
                     let now = world.now() + Duration::from_millis(millis);
@@ -161,11 +161,11 @@ proptest! {
                 Step::Repeat(_) | Step::Execute { .. } | Step::Fail(_) => {}
             }
         }
-        // Nothing goes wrong any more.
+        // Drain the queue without further faults.
         for write in std::mem::take(&mut world.sent) {
             world.execute(&write);
             let now = world.now();
-            ledger.answered(&name_of(&write), Ok(()), now);
+            ledger.answered(&key_of(&write), Ok(()), now);
         }
         while ledger.counts() != (0, 0) {
             let now = world.now() + PACE.later;
@@ -174,21 +174,21 @@ proptest! {
             prop_assert!(!writes.is_empty(), "{:?} are stuck", ledger.counts());
             for write in writes {
                 world.execute(&write);
-                ledger.answered(&name_of(&write), Ok(()), now);
+                ledger.answered(&key_of(&write), Ok(()), now);
             }
         }
         world.save(&mut ledger, SETTLE_WITHIN);
         prop_assert!(world.disk.entries.is_empty(), "the log of an empty queue is empty");
-        let mut expected = BTreeMap::<Cid, Vec<Name>>::new();
+        let mut expected = BTreeMap::<Cid, Vec<RequestKey>>::new();
         for write in &world.taken {
-            expected.entry(entities_of(&write.operation)[0]).or_default().push(name_of(write));
+            expected.entry(entities_of(&write.operation)[0]).or_default().push(key_of(write));
         }
         prop_assert_eq!(expected, world.executed);
     }
 }
 
 fn take(ledger: &mut Ledger, write: &Write) -> Result<Taken, ClusterError> {
-    ledger.take(write, Way::new(&write.operation, write.hint, None), Instant::now())
+    ledger.take(write, LaneKey::new(&write.operation, write.hint, None), Instant::now())
 }
 
 /// A world with one durable write of each entity.
@@ -202,11 +202,11 @@ fn with_writes(entities: impl IntoIterator<Item = u8>) -> (World, Ledger) {
 }
 
 #[test]
-fn a_refused_write_is_kept_until_somebody_decides() {
+fn a_refused_write_is_kept_until_it_is_retried_or_discarded() {
     let (mut world, mut ledger) = with_writes(0..2);
     let now = world.now();
     for write in ledger.deliver(now) {
-        ledger.answered(&name_of(&write), Err(ClusterError::NotFound("no such node".into())), now);
+        ledger.answered(&key_of(&write), Err(ClusterError::NotFound("no such node".into())), now);
     }
     assert_eq!(ledger.counts(), (0, 2));
     world.save(&mut ledger, Duration::ZERO);
@@ -238,7 +238,7 @@ fn a_refusal_frees_the_entity_and_a_fault_of_the_cluster_keeps_the_order() {
         world.save(&mut ledger, Duration::ZERO);
         let (now, mut ledger) = (world.now(), world.disk.recover());
         let first = ledger.deliver(now).remove(0);
-        ledger.answered(&name_of(&first), Err(ClusterError::new(code, "no")), now);
+        ledger.answered(&key_of(&first), Err(ClusterError::new(code, "no")), now);
         let next = ledger.deliver(now + PACE.later).remove(0).session.request_id;
         assert_eq!(ledger.counts(), if next == 2 { (1, 1) } else { (2, 0) }, "{code}");
         next == 2
@@ -259,14 +259,14 @@ fn a_refusal_frees_the_entity_and_a_fault_of_the_cluster_keeps_the_order() {
 }
 
 #[test]
-fn a_partition_that_takes_nothing_holds_up_its_own_writes_only() {
+fn an_unavailable_partition_blocks_only_its_own_writes() {
     let (mut world, mut ledger) = with_writes(0..6);
     let now = world.now();
     let sent = ledger.deliver(now);
     assert_eq!(sent.len(), 6);
     for write in &sent {
         let up = write.hint != Some(PartitionId(1));
-        ledger.answered(&name_of(write), up.then_some(()).ok_or(ClusterError::NoLeader), now);
+        ledger.answered(&key_of(write), up.then_some(()).ok_or(ClusterError::NoLeader), now);
     }
     assert_eq!(ledger.counts(), (2, 0));
     // Two quick attempts with one write each, then a long pause.
@@ -277,11 +277,11 @@ fn a_partition_that_takes_nothing_holds_up_its_own_writes_only() {
         assert!(ledger.deadline().is_some_and(|deadline| deadline <= at));
         let probe = ledger.deliver(at);
         assert_eq!(probe.len(), 1);
-        ledger.answered(&name_of(&probe[0]), Err(ClusterError::NoLeader), at);
+        ledger.answered(&key_of(&probe[0]), Err(ClusterError::NoLeader), at);
     }
     at += PACE.later;
     let probe = ledger.deliver(at);
-    ledger.answered(&name_of(&probe[0]), Ok(()), at);
+    ledger.answered(&key_of(&probe[0]), Ok(()), at);
     assert_eq!(ledger.deliver(at).len(), 1);
 }
 
@@ -290,12 +290,12 @@ fn the_log_stays_short_while_one_write_is_stuck() {
     let (mut world, mut ledger) = with_writes([1]);
     let now = world.now();
     let stuck = ledger.deliver(now);
-    ledger.answered(&name_of(&stuck[0]), Err(ClusterError::NoLeader), now);
+    ledger.answered(&key_of(&stuck[0]), Err(ClusterError::NoLeader), now);
     for id in 10..40_000 {
         take(&mut ledger, &update(0, id, 0)).unwrap();
         world.save(&mut ledger, Duration::ZERO);
         for write in ledger.deliver(now) {
-            ledger.answered(&name_of(&write), Ok(()), now);
+            ledger.answered(&key_of(&write), Ok(()), now);
         }
         assert!(world.disk.entries.len() < 3 * STALE_MIN);
     }
@@ -304,7 +304,7 @@ fn the_log_stays_short_while_one_write_is_stuck() {
 }
 
 #[test]
-fn what_has_no_room_or_another_meaning_is_refused() {
+fn a_full_queue_and_a_reused_request_id_are_refused() {
     let (_, mut ledger) = with_writes([1]);
     let other = Write { operation: update(0, 9, 2).operation, ..update(0, 2, 1) };
     assert_eq!(take(&mut ledger, &other).unwrap_err().code(), ErrorCode::RequestReused);
@@ -332,7 +332,7 @@ fn many_refused_writes_are_not_written_again_and_again() {
     let mut written = world.disk.entries.len();
     while ledger.counts().0 > 0 {
         for write in ledger.deliver(now) {
-            ledger.answered(&name_of(&write), Err(ClusterError::NotFound("no such node".into())), now);
+            ledger.answered(&key_of(&write), Err(ClusterError::NotFound("no such node".into())), now);
         }
         let end = world.disk.entries.last().map(|entry| entry.index.0);
         world.save(&mut ledger, Duration::ZERO);
@@ -345,18 +345,18 @@ fn many_refused_writes_are_not_written_again_and_again() {
 }
 
 #[test]
-fn a_write_that_cannot_go_is_not_all_that_is_tried() {
+fn a_failing_write_does_not_starve_its_lane() {
     let (mut world, mut ledger) = with_writes([0, 3, 6, 9]);
     let now = world.now();
     for write in ledger.deliver(now) {
-        ledger.answered(&name_of(&write), Err(ClusterError::NoLeader), now);
+        ledger.answered(&key_of(&write), Err(ClusterError::NoLeader), now);
     }
     let (mut at, mut tried) = (now, BTreeSet::new());
     for _ in 0..4 {
         at += PACE.later;
         for write in ledger.deliver(at) {
             tried.insert(write.session.request_id);
-            ledger.answered(&name_of(&write), Err(ClusterError::NoLeader), at);
+            ledger.answered(&key_of(&write), Err(ClusterError::NoLeader), at);
         }
     }
     assert_eq!(tried.len(), 4, "{tried:?}");

@@ -1,9 +1,8 @@
-//! Applying committed entries beside the driver loop.
+//! The applier: a thread that applies committed entries outside the driver loop.
 //!
-//! One thread owns the state machines of all groups of a node. It gets committed entries in order,
-//! gives each batch to its group's machine in one atomic store batch, and reports how far it came and what
-//! those who proposed them are to be told. It also installs snapshots, because that replaces a state
-//! between two entries, and takes the views that snapshots are built from.
+//! It owns the state machines of all of a node's groups. It receives committed entries in order, applies each batch as one atomic store
+//! batch, and reports the applied index and the proposers' results. It also installs snapshots, which must happen between two entries, and
+//! takes the views that snapshots are built from.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -32,28 +31,28 @@ use crate::{
     handle::{Applied, AppliedOutcome, ProposalResult, RequestError, Responder, Shared},
 };
 
-/// Something for the applier to do. Jobs are done in order.
+/// A job for the applier. Jobs run in order.
 #[derive(Debug)]
 pub(crate) enum Job<V> {
-    /// Apply committed entries. What is applied is reported when all of them are.
-    Apply(Vec<Portion>),
-    /// Note how far a group's state was applied before the restart, so that its log is purged without a new entry.
+    /// Apply committed entries, and report when all of them are applied.
+    Apply(Vec<GroupEntries>),
+    /// Record a group's applied index from before the restart, so that its log is purged without a new entry.
     Resume { group: GroupId, applied: Index },
-    /// Make the first states of a new database's groups durable.
+    /// Make the initial states of a new database's groups durable.
     Found(Vec<(GroupId, Position)>),
-    /// Put a received snapshot in the place of a group's state.
+    /// Replace a group's state with a received snapshot.
     Install { group: GroupId, position: Position, file: PathBuf },
     /// Hand a view of a group's state to the snapshot builder.
     View { group: GroupId, to: ViewReceiver<V> },
-    /// Forget the state of a group whose replica has ended here.
+    /// Delete the state of a removed replica.
     Forget { group: GroupId },
-    /// Go on making durable what is applied, without waiting for it: all of it soon, or what is worth it.
+    /// Start flushing applied state in the background: all of it, or only what is worth flushing.
     Persist { all: bool },
-    /// Make everything durable and end.
+    /// Make everything durable and exit.
     Stop,
 }
 
-/// Where a view goes: a closure, so that the applier does not know who builds snapshots.
+/// A closure that receives a view, so that the applier does not depend on the snapshot builder.
 pub(crate) struct ViewReceiver<V>(pub(crate) Box<dyn FnOnce(V) + Send>);
 
 impl<V> std::fmt::Debug for ViewReceiver<V> {
@@ -62,48 +61,46 @@ impl<V> std::fmt::Debug for ViewReceiver<V> {
     }
 }
 
-/// Committed entries of one group, in order and without a gap to those before.
+/// Committed entries of one group, in order and contiguous with the previous ones.
 #[derive(Debug)]
-pub(crate) struct Portion {
+pub(crate) struct GroupEntries {
     pub(crate) group: GroupId,
     pub(crate) entries: Vec<Entry>,
-    /// Who proposed which of them here, in order.
+    /// The local proposers of these entries, in order.
     pub(crate) waiters: Vec<(Index, Responder)>,
 }
 
-/// After so many answers of a job they are given, though it is not done.
-const ANSWERS_TOGETHER: usize = 64;
+/// A job reports early once it has this many results.
+const RESULTS_PER_REPORT: usize = 64;
 
-/// Marks that wait for the store to become durable, beside the newest.
+/// The maximum number of marks that wait for a store flush, besides the newest.
 const MARKS_KEPT: usize = 8;
 
-/// How far the state of a group has come.
+/// A group's apply progress.
 #[derive(Debug)]
 pub(crate) struct Reached {
     pub(crate) group: GroupId,
-    /// It includes entries up to this one.
+    /// The applied index.
     pub(crate) index: Index,
-    /// Its digest there.
+    /// The state digest at `index`.
     pub(crate) digest: u128,
-    /// The clock of transactions there.
+    /// The partition clock at `index`.
     pub(crate) clock: Timestamp,
     pub(crate) seal: Seal,
 }
 
-/// Entries that were applied.
+/// The report of an apply job.
 #[derive(Debug, Default)]
 pub(crate) struct Done {
-    /// How far the states have come.
     pub(crate) reached: Vec<Reached>,
-    /// The states of these groups had these digests at markers for comparisons in the background.
+    /// The groups' digests at background verification markers.
     pub(crate) compared: Vec<(GroupId, Index, u128)>,
-    /// For those who proposed them. The driver gives them: to wake it once costs less than to wake everybody from
-    /// another thread.
+    /// The proposers' results. The driver delivers them: one cross-thread wakeup costs less than one per proposer.
     pub(crate) answers: Vec<(Responder, ProposalResult)>,
 }
 
 impl Done {
-    /// Tells those who wait.
+    /// Delivers the results.
     pub(crate) fn answer(self) {
         for (responder, result) in self.answers {
             responder.answer(result);
@@ -114,21 +111,20 @@ impl Done {
 /// What the applier reports to the driver.
 #[derive(Debug)]
 pub(crate) enum ApplyEvent {
-    /// Entries were applied.
     Applied(Done),
     /// A snapshot is installed.
     Installed(Reached),
-    /// A group's first state, which has this digest, is durable.
+    /// A group's initial state, which has this digest, is durable.
     Founded(GroupId, u128, Seal),
     /// The meta group's state changed.
     Meta(Arc<MetaState>),
-    /// The state of a group has another feature level.
+    /// A group's feature level has changed.
     Level(GroupId, FeatureLevel),
-    /// Nothing is left of a group's state.
+    /// A group's state is deleted.
     Forgotten(GroupId),
     /// Everything up to these indexes is durable in the store.
     Persisted(Vec<(GroupId, Index)>),
-    /// There is no room on the disk, and nothing is applied (`true`); or there is again (`false`).
+    /// The applier is blocked on a full disk (`true`), or has resumed (`false`).
     Full(bool),
     /// The group's state machine failed: it applies nothing more.
     Failed { group: GroupId, code: ErrorCode, problem: String },
@@ -138,10 +134,10 @@ pub(crate) enum ApplyEvent {
 pub(crate) struct Applier<S: GraphStore> {
     store: S,
     machines: GroupMap<Machine<S>>,
-    /// Groups whose failure was reported. Entries that were queued by then would be applied behind a gap.
+    /// Groups whose failure was reported. Their queued entries are dropped, because they would follow a gap.
     failed: BTreeSet<GroupId>,
     applied: GroupMap<Index>,
-    /// How far the states were when the store had committed so much.
+    /// The groups' applied indexes at each of these store commit counts.
     marks: VecDeque<(u64, Vec<(GroupId, Index)>)>,
     living: Arc<SharedLiveNodes>,
     map_file: MapFile,
@@ -151,7 +147,6 @@ pub(crate) struct Applier<S: GraphStore> {
     report: Report,
 }
 
-/// Where events go.
 pub(crate) type Report = Box<dyn Fn(ApplyEvent) + Send>;
 
 impl<S: GraphStore> Applier<S> {
@@ -179,7 +174,7 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    /// Does jobs until it is stopped. None fails because the disk is full, or too many files are open.
+    /// Runs jobs until it is stopped. A full disk or too many open files delay a job, but do not fail it.
     pub(crate) async fn serve(mut self, mut jobs: Inbox<Job<S::View>>) {
         fs::never_give_up();
         while let Some(job) = jobs.recv().await {
@@ -190,16 +185,16 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    /// Does one job. Returns whether to go on.
+    /// Runs one job. Returns whether to continue.
     async fn run(&mut self, job: Job<S::View>) -> bool {
         match job {
-            Job::Apply(portions) => {
-                let waiters = portions.iter().map(|portion| portion.waiters.len()).sum();
-                let (reached, answers) = (Vec::with_capacity(portions.len()), Vec::with_capacity(waiters));
+            Job::Apply(batches) => {
+                let waiters = batches.iter().map(|group_entries| group_entries.waiters.len()).sum();
+                let (reached, answers) = (Vec::with_capacity(batches.len()), Vec::with_capacity(waiters));
                 let mut done = Done { reached, answers, compared: Vec::new() };
-                for portion in portions {
-                    self.apply(portion, &mut done).await;
-                    if done.answers.len() >= ANSWERS_TOGETHER {
+                for group_entries in batches {
+                    self.apply(group_entries, &mut done).await;
+                    if done.answers.len() >= RESULTS_PER_REPORT {
                         self.report(ApplyEvent::Applied(take(&mut done)));
                     }
                 }
@@ -241,17 +236,17 @@ impl<S: GraphStore> Applier<S> {
         Ok(self.machines.get_mut(&group).expect("inserted just now"))
     }
 
-    /// Makes everything durable, and waits for room on the disk if it must.
+    /// Makes everything durable, waiting for disk space if necessary.
     async fn persist(&mut self) -> Result<(), StoreError> {
         while !self.store.try_persist()? {
-            if !self.guard.wait_for_room().await {
+            if !self.guard.wait_for_space().await {
                 return Err(StoreError::Full { action: "write" });
             }
         }
         Ok(())
     }
 
-    /// Persists the batch whose answers begin at `first`. What was applied before it does not wait for room.
+    /// Persists the batch whose results begin at `first`. Earlier results do not wait for disk space.
     async fn persist_batch(&mut self, done: &mut Done, first: &mut usize) -> Result<(), StoreError> {
         if self.store.try_persist()? {
             return Ok(());
@@ -261,8 +256,8 @@ impl<S: GraphStore> Applier<S> {
         self.persist().await
     }
 
-    async fn apply(&mut self, portion: Portion, done: &mut Done) {
-        let Portion { group, entries, waiters } = portion;
+    async fn apply(&mut self, group_entries: GroupEntries, done: &mut Done) {
+        let GroupEntries { group, entries, waiters } = group_entries;
         if self.failed.contains(&group) {
             return abandon(waiters);
         }
@@ -286,7 +281,7 @@ impl<S: GraphStore> Applier<S> {
                     for (_, result) in &mut done.answers[answered..] {
                         *result = Err(RequestError::OutcomeUnknown);
                     }
-                    // The driver must not hear of applied entries after the failure.
+                    // The driver must not get applied entries after the failure.
                     self.report(ApplyEvent::Applied(take(done)));
                     return self.fail(group, waiters.into(), &error.into());
                 }
@@ -313,8 +308,8 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    /// Tells the node what the meta group decided. One that has just joined was told a state that its own
-    /// replica has yet to arrive at: an older one must not take replicas away that live here by now.
+    /// Publishes the meta group's state. A node that has just joined was given a state that its own replica has yet to reach, and an older
+    /// state must not remove the replicas placed here since.
     fn publish_meta(&mut self, meta: MetaGroup) {
         if let Err(error) = self.map_file.update(&meta) {
             return self.fail(
@@ -408,7 +403,7 @@ impl<S: GraphStore> Applier<S> {
             Ok(progress) => progress,
             Err(error) => return self.fail_all(error),
         };
-        // The oldest marks are the first to be reached, and the newest one tells most.
+        // Keep the oldest marks, which become durable first, and the newest, which frees the most.
         self.marks.truncate(bound!(MARKS_KEPT));
         let reached = self.applied.iter().map(|(&group, &index)| (group, index)).collect();
         self.marks.push_back((progress.committed, reached));
@@ -421,10 +416,10 @@ impl<S: GraphStore> Applier<S> {
         self.report(ApplyEvent::Persisted(durable));
     }
 
-    /// For a node that stops: the next start need not apply again what is on disk.
+    /// Flushes at shutdown, so that the next start need not apply the entries again.
     fn persist_at_stop(&mut self) {
         match self.store.persist() {
-            // The log has it all.
+            // The log still has the entries.
             Ok(()) | Err(StoreError::Full { .. }) => {}
             Err(error) => self.fail_all(error),
         }
@@ -444,7 +439,7 @@ fn abandon(waiters: Vec<(Index, Responder)>) {
     }
 }
 
-/// What those are told who wait for entries up to `last`, which had this outcome. Not everything that was applied was proposed here.
+/// Collects the results for the waiters up to `last`, whose entry had this outcome. Not every applied entry was proposed locally.
 fn answer(
     last: Index,
     mut outcome: Option<AppliedOutcome>,
@@ -453,24 +448,24 @@ fn answer(
 ) {
     while let Some((index, responder)) = waiters.pop_front_if(|(index, _)| *index <= last) {
         let outcome = outcome.take_if(|_| index == last);
-        // An entry without an outcome: nobody proposes those through here.
+        // Entries without an outcome are never proposed through this path.
         let result = outcome.map(|outcome| Applied { index, outcome }).ok_or(RequestError::OutcomeUnknown);
         answers.push((responder, result));
     }
 }
 
-/// What came of a batch of entries.
+/// The result of applying a batch of entries.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     /// The verification marker the batch ends with.
     pub(crate) verify: Option<(Index, VerifyId)>,
-    /// The meta group's state, where it changed.
+    /// The meta group's state, if it changed.
     pub(crate) meta: Option<Box<MetaGroup>>,
-    /// Whether the batch must be durable before anybody learns of it.
+    /// Whether the batch must be durable before it is reported.
     pub(crate) must_persist: bool,
-    /// State digest behind the batch.
+    /// The state digest after the batch.
     pub(crate) digest: u128,
-    /// The clock of transactions there.
+    /// The partition clock after the batch.
     pub(crate) clock: Timestamp,
     pub(crate) seal: Seal,
 }

@@ -29,15 +29,15 @@ fn applier<S: GraphStore>(
     store: S,
     report: impl Fn(ApplyEvent) + Clone + Send + 'static,
 ) -> (Applier<S>, Arc<DiskSpaceMonitor>) {
-    let room = Arc::new(DiskSpaceMonitor::new(".".into(), 0, POLL));
-    let (watched, tell) = (store.clone(), report.clone());
+    let disk_space = Arc::new(DiskSpaceMonitor::new(".".into(), 0, POLL));
+    let (watched, on_event) = (store.clone(), report.clone());
     let guard = DiskSpaceGuard::new(
-        Arc::clone(&room),
+        Arc::clone(&disk_space),
         move || watched.is_full(),
-        move |full| tell(ApplyEvent::Full(full)),
+        move |full| on_event(ApplyEvent::Full(full)),
     );
     let (living, map_file) = (SharedLiveNodes::new(1 << 20), MapFile::new("unused".as_ref()));
-    (Applier::new(store, living, map_file, Arc::default(), shared(&["a"]), guard, Box::new(report)), room)
+    (Applier::new(store, living, map_file, Arc::default(), shared(&["a"]), guard, Box::new(report)), disk_space)
 }
 
 #[tokio::test]
@@ -46,20 +46,20 @@ async fn entries_behind_those_that_failed_are_not_applied() {
     let (mut applier, _) = applier(store.clone(), drop);
     let apply = |index| {
         let entry = Entry { index, term: GENESIS.term, kind: EntryKind::Empty, payload: Bytes::new() };
-        Job::Apply(vec![Portion { group, entries: vec![entry], waiters: Vec::new() }])
+        Job::Apply(vec![GroupEntries { group, entries: vec![entry], waiters: Vec::new() }])
     };
     let reached = || graph::applied(&store, group).unwrap().unwrap().position.index;
-    // A failure that passes: the state cannot be opened for the first entry, but for the second.
+    // A transient failure: the state cannot be opened for the first entry, but can for the second.
     applier.run(apply(Index(2))).await;
     GraphMachine::create(&store, group, GENESIS).unwrap();
     applier.run(apply(Index(3))).await;
     assert_eq!(reached(), GENESIS.index);
-    // The next replica in this place is served.
+    // The group's next replica works.
     applier.run(Job::Forget { group }).await;
     GraphMachine::create(&store, group, GENESIS).unwrap();
     applier.run(apply(Index(2))).await;
     assert_eq!(reached(), Index(2));
-    // Nor does a machine pass over entries that were lost without a failure.
+    // A machine also refuses to skip entries that were lost without a failure.
     applier.run(apply(Index(4))).await;
     assert_eq!(reached(), Index(2));
 }
@@ -80,13 +80,13 @@ async fn outcomes_are_unknown_where_the_store_refuses_their_batch() {
         let payload = command.unwrap().encode();
         Entry { index: Index(index), term: GENESIS.term, kind: EntryKind::Normal, payload }
     };
-    let portion = |indexes: [u64; 2]| Portion {
+    let group_entries = |indexes: [u64; 2]| GroupEntries {
         group,
         entries: indexes.map(entry).into(),
         waiters: indexes.map(|index| (Index(index), Responder::Many(index, to.clone()))).into(),
     };
     // The store takes the first and refuses the second.
-    applier.run(Job::Apply([[2, 3], [4, 5], [6, 7]].map(portion).into())).await;
+    applier.run(Job::Apply([[2, 3], [4, 5], [6, 7]].map(group_entries).into())).await;
     let (mut applied, mut unknown) = (BTreeSet::new(), BTreeSet::new());
     while let Ok((index, result)) = answers.try_recv() {
         match result {
@@ -102,7 +102,7 @@ async fn outcomes_are_unknown_where_the_store_refuses_their_batch() {
 #[derive(Clone)]
 struct FullDisk {
     store: MemoryStore,
-    has_room: Arc<AtomicBool>,
+    has_space: Arc<AtomicBool>,
 }
 
 impl ReadView for FullDisk {
@@ -135,7 +135,7 @@ impl GraphStore for FullDisk {
     }
 
     fn is_full(&self) -> bool {
-        !self.has_room.load(Relaxed)
+        !self.has_space.load(Relaxed)
     }
 }
 
@@ -144,12 +144,12 @@ const GROUP: GroupId = GroupId(1);
 /// Runs a job on a full disk, and then lets `end` free space or stop the node. Returns the events before and after that.
 #[expect(clippy::disallowed_methods, reason = "the applier blocks its thread while it waits")]
 async fn on_a_full_disk(job: Job<MemoryView>, end: fn(&FullDisk, &DiskSpaceMonitor)) -> [Vec<String>; 2] {
-    let store = FullDisk { store: MemoryStore::new(), has_room: Arc::default() };
+    let store = FullDisk { store: MemoryStore::new(), has_space: Arc::default() };
     let meta = MetaGroup::new((*shared(&["a"]).meta()).clone(), FeatureLevel::FIRST);
     machine::create_meta(&store, &meta, GENESIS).unwrap();
     GraphMachine::create(&store, GROUP, GENESIS).unwrap();
     let (to, events) = mpsc::channel();
-    let (mut applier, room) = applier(store.clone(), move |event| {
+    let (mut applier, disk_space) = applier(store.clone(), move |event| {
         let name = match event {
             ApplyEvent::Applied(done) => {
                 format!("Applied {:?}", Vec::from_iter(done.reached.iter().map(|reached| reached.group.0)))
@@ -166,7 +166,7 @@ async fn on_a_full_disk(job: Job<MemoryView>, end: fn(&FullDisk, &DiskSpaceMonit
         }
         std::thread::sleep(3 * POLL);
         before.extend(events.try_iter());
-        end(&store, &room);
+        end(&store, &disk_space);
         [before, events.iter().collect()]
     });
     applier.run(job).await;
@@ -175,20 +175,20 @@ async fn on_a_full_disk(job: Job<MemoryView>, end: fn(&FullDisk, &DiskSpaceMonit
 }
 
 fn free_space(store: &FullDisk, _: &DiskSpaceMonitor) {
-    store.has_room.store(true, Relaxed);
+    store.has_space.store(true, Relaxed);
 }
 
 #[tokio::test]
 async fn a_change_of_the_map_waits_for_room_and_earlier_entries_do_not() {
-    let portion = |group, kind, payload| Portion {
+    let group_entries = |group, kind, payload| GroupEntries {
         group,
         entries: vec![Entry { index: Index(2), term: GENESIS.term, kind, payload }],
         waiters: Vec::new(),
     };
     let command = MetaCommand::UpdateAddress { peer: PeerId(1), address: "127.0.0.1:9".into() };
     let job = Job::Apply(vec![
-        portion(GROUP, EntryKind::Empty, Bytes::new()),
-        portion(GroupId::META, EntryKind::Normal, command.encode().into()),
+        group_entries(GROUP, EntryKind::Empty, Bytes::new()),
+        group_entries(GroupId::META, EntryKind::Normal, command.encode().into()),
     ]);
     assert_eq!(
         on_a_full_disk(job, free_space).await,
@@ -213,7 +213,7 @@ async fn a_snapshot_is_kept_until_there_is_room_for_its_state() {
     write_snapshot(source.view(), GROUP, &file).unwrap();
     let job = || Job::Install { group: GROUP, position: GENESIS, file: file.clone() };
 
-    let stopped = on_a_full_disk(job(), |_, room| room.give_up()).await;
+    let stopped = on_a_full_disk(job(), |_, disk_space| disk_space.give_up()).await;
     assert_eq!(stopped, [vec!["Full true"], vec!["Full false", "Failed"]]);
     assert!(file.exists());
 

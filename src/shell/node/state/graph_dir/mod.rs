@@ -13,15 +13,15 @@ pub(crate) use self::open::open;
 
 pub(crate) const TABLES: &str = "tables";
 const OLD: &str = "graph";
-/// What part of the cache says which nodes live: those who write edges need no more of their sources.
+/// The fraction of the cache that tracks live nodes, which is all that edge writes need to know of their sources.
 const LIVING_SHARE: u64 = 2;
 
-/// Where the state machines remember living nodes.
+/// The state machines' cache of live nodes.
 pub(crate) fn living_nodes(tuning: &StoreTuning) -> SharedLiveNodes {
     SharedLiveNodes::new(usize::try_from(tuning.cache_bytes / LIVING_SHARE).unwrap_or(usize::MAX))
 }
 
-/// Removes the damaged stores that were kept, which may hold erased data.
+/// Removes the damaged stores that were set aside, which may hold erased data.
 pub fn remove_damaged(data_dir: &Path) -> io::Result<()> {
     for store in [TABLES, OLD] {
         match fs::remove_dir_all(data_dir.join(store).with_extension("damaged")) {

@@ -1,7 +1,7 @@
-//! Opens a node's graph store, and converts what release 0.1 left in its place.
+//! Opens a node's graph store, and migrates one from release 0.1.
 //!
-//! That release kept the graph in `graph/`. Its rows are written to `tables/` once, at the first start, and `graph/` goes; then
-//! they are brought into today's order, group by group. Whatever ends the program on the way, the next start goes on.
+//! That release kept the graph in `graph/`. At the first start its rows are copied to `tables/` and `graph/` is deleted. The rows are then
+//! converted to the current key order, group by group. After a crash, the next start resumes the migration.
 
 use std::{
     fs, io,
@@ -18,18 +18,18 @@ use tokio::time::Instant;
 use super::{LIVING_SHARE, OLD, TABLES};
 use crate::data_dir::identity::Identity;
 
-/// How often a conversion says how far it is.
+/// How often a migration logs its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 fn failed(action: &'static str) -> impl Fn(io::Error) -> StoreError {
     move |error| StoreError::Io { action, cause: error.to_string() }
 }
 
-/// Opens the graph store of a data directory, or begins it. Where it is damaged it is kept beside an empty one: the node's
-/// log and the other nodes have what was in it.
+/// Opens or creates the graph store of a data directory. A damaged store is set aside and replaced by an empty one: the node's log and the
+/// other nodes have its contents.
 ///
 /// # Errors
-/// Where the directory cannot be used or has no room.
+/// If the directory cannot be used or the disk is full.
 pub(crate) fn open(data_dir: &Path, tuning: &StoreTuning) -> Result<TablesStore, StoreError> {
     let (tables, old) = (data_dir.join(TABLES), data_dir.join(OLD));
     let mut options = TablesOptions::default();
@@ -66,8 +66,8 @@ pub(crate) fn open(data_dir: &Path, tuning: &StoreTuning) -> Result<TablesStore,
     Ok(store)
 }
 
-/// Brings the graphs that release 0.1 wrote into today's order. A damaged one stays as it is, and its replica
-/// out of service until it is replaced.
+/// Converts the graphs of release 0.1 to the current key order. A damaged one is skipped, and its replica stays out of service until it is
+/// replaced.
 fn reorder(store: &TablesStore) -> Result<(), StoreError> {
     let mut old = Vec::new();
     for group in store.groups() {
@@ -77,10 +77,10 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
             Err(error) => return Err(error),
         }
     }
-    let (began, mut told) = (Instant::now(), Instant::now());
+    let (began, mut last_logged) = (Instant::now(), Instant::now());
     for (done, &group) in old.iter().enumerate() {
-        if told.elapsed() >= PROGRESS_INTERVAL {
-            told = Instant::now();
+        if last_logged.elapsed() >= PROGRESS_INTERVAL {
+            last_logged = Instant::now();
             tracing::info!(
                 "bringing the graph into this version's order: {done} of {} partitions",
                 old.len()
@@ -107,11 +107,11 @@ fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), Sto
     let began = Instant::now();
     let (about, rows) = FjallStore::open_sound(old)?.into_rows();
     tracing::info!("converting the graph store to this version's format: about {about} rows");
-    let (mut done, mut told) = (0_usize, began);
+    let (mut done, mut last_logged) = (0_usize, began);
     let rows = rows.inspect(|_| {
         done += 1;
-        if done.is_multiple_of(1024) && told.elapsed() >= PROGRESS_INTERVAL {
-            told = Instant::now();
+        if done.is_multiple_of(1024) && last_logged.elapsed() >= PROGRESS_INTERVAL {
+            last_logged = Instant::now();
             let percent = (done * 100 / about.max(1)).min(99);
             tracing::info!("converting the graph store: {percent} % of about {about} rows");
         }
@@ -121,7 +121,7 @@ fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), Sto
     Ok(())
 }
 
-/// Keeps a damaged store under another name, in the place of one that was kept before.
+/// Renames a damaged store, replacing any that was set aside before.
 fn set_aside(store: &Path) -> Result<(), StoreError> {
     let kept = PathBuf::from(format!("{}.damaged", store.display()));
     match fs::remove_dir_all(&kept) {
