@@ -7,8 +7,8 @@ use kotoba_consensus::raft::HardState;
 use super::{
     BatchSequence, BootEpoch, Entry, GroupId,
     codec::{
-        BATCH_HEADER_BYTES, BatchHeader, Chain, MIRROR_BYTES, Mirror, RECORD_HEADER_BYTES, RecordHeader,
-        RecordKind, Seal, aligned, payload_checksum,
+        ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, MIRROR_BYTES, Mirror, RECORD_HEADER_BYTES,
+        RecordHeader, RecordKind, Seal, aligned, payload_checksum,
     },
 };
 
@@ -97,6 +97,7 @@ impl<'a> BatchBuilder<'a> {
     /// Writes the batch header and the mirrors. Returns the number of records.
     pub(super) fn finish(self) -> u32 {
         let Self { to, buffers, records, mirrors } = self;
+        assert!(buffers.batch.len().is_multiple_of(ALIGNMENT), "a batch ends at an aligned offset");
         let body = buffers.batch.len() - BATCH_HEADER_BYTES;
         let header = BatchHeader {
             sequence: to.sequence,

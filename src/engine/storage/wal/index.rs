@@ -156,6 +156,7 @@ impl EntryIndex {
                 break;
             }
         }
+        self.assert_contiguous();
     }
 
     /// Drops the entries up to `to` and makes it the base. Does nothing if the base is already past it.
@@ -175,6 +176,7 @@ impl EntryIndex {
             self.terms.pop_front();
         }
         self.base = to;
+        self.assert_contiguous();
     }
 
     /// The oldest segment that holds an entry.
@@ -222,6 +224,14 @@ impl EntryIndex {
             }
         }
         runs
+    }
+
+    fn assert_contiguous(&self) {
+        let is_contiguous = self.last().index.0 - self.base.index.0 == self.places.len() as u64;
+        assert!(
+            is_contiguous || mutant!(TruncationDropsWholeTerm),
+            "indexes are contiguous: each one after the base has exactly one location"
+        );
     }
 
     fn slot(&self, index: Index) -> Option<usize> {

@@ -148,6 +148,7 @@ impl<'a> Scan<'a> {
                 (offset, next) = (end, next.next());
             } else if let Some(completed) = self.completion_evidence(offset, next) {
                 let completed = self.first_damaged_batch(completed, offset, next);
+                assert!(completed.end > offset, "the scan advances past a damaged batch");
                 self.salvage(offset..completed.end, replay);
                 last = None;
                 (offset, next) = (completed.end, completed.next);

@@ -25,7 +25,7 @@ use super::{
     BatchSequence, BootEpoch, Disk, DiskError, EntryIndex, GroupId, GroupWrite, LogId, OpenError, Place,
     Recovery, SegmentNumber, WalOptions, WriteError,
     batch::{Buffers, Destination},
-    codec::{Mark, SEGMENT_BYTES_MIN, Seal, SegmentEnd},
+    codec::{MARK_BYTES, Mark, SEGMENT_BYTES_MIN, Seal, SegmentEnd},
     flushed::{FLUSHED_FILE, FLUSHED_FILE_BYTES, Flushed},
     recovery::{RetainedSegments, recover, segment_name},
     state::GroupState,
@@ -281,6 +281,7 @@ impl<D: Disk> WalWriter<D> {
         for write in writes {
             apply(&mut self.groups, write, &chains, &mut located);
         }
+        assert!(located.next().is_none(), "every written entry is indexed");
         for (group, _) in chains.iter().filter(|(_, (_, exists))| !exists) {
             self.groups.remove(group);
         }
@@ -384,6 +385,13 @@ impl<D: Disk> WalWriter<D> {
         let name = &segment.name;
         let mirror_low = segment.mirror_low - self.buffers.mirrors.len() as u64;
         let end = segment.tail + self.buffers.batch.len() as u64;
+        assert_eq!(segment.tail, segment.last_mark.end, "a batch starts where the flushed data ends");
+        assert_eq!(self.next, segment.last_mark.sequence.next(), "batch sequence numbers are consecutive");
+        assert!(end > segment.tail, "offsets increase within a segment");
+        assert!(
+            end + MARK_BYTES as u64 <= mirror_low || mutant!(SegmentFitIgnoresMirrors),
+            "a batch and its trailing mark do not overlap the mirrors"
+        );
         // Appending the previous batch's mark here avoids flushing another block.
         self.buffers.batch.extend_from_slice(&segment.last_mark.encode(end, &segment.seal));
         let mut written = self.disk.write_at(name, segment.tail, &self.buffers.batch);
@@ -410,6 +418,7 @@ impl<D: Disk> WalWriter<D> {
     fn write_flush_note(&mut self) {
         if self.has_note_file {
             let Mark { sequence, end } = self.segment.last_mark;
+            assert!(end <= self.segment.tail && sequence < self.next, "the flush note is never ahead of the log");
             let end = SegmentEnd { segment: self.segment.number, offset: end, sequence };
             let flushed = Flushed { log: self.log, boot: self.boot, end };
             let _ = self.disk.write_at(FLUSHED_FILE, flushed.offset(), &flushed.encode());
@@ -417,6 +426,7 @@ impl<D: Disk> WalWriter<D> {
     }
 
     fn sync(&mut self) -> Result<(), WriteError> {
+        assert!(self.fault.is_none(), "the log is never flushed again after a disk failure");
         self.counters.syncs += 1;
         let mut synced = self.disk.sync_data(&self.segment.name);
         if mutant!(FailedFsyncRetried) && synced.is_err() {

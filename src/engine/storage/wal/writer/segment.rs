@@ -44,12 +44,20 @@ impl<D: Disk> WalWriter<D> {
         previous: Option<SegmentEnd>,
         room: u64,
     ) -> Result<(), RotationError> {
+        assert!(self.fault.is_none(), "no segment is created after a disk failure");
+        assert!(number > self.segment.number, "segment numbers increase");
+        assert!(self.files.last() < Some(&number), "a new segment never replaces an existing one");
+        assert!(
+            previous.is_none_or(|end| end.segment < number && end.sequence.next() == self.next),
+            "a segment continues the batch sequence of an older one"
+        );
         let rewrites = self.choose_rewrites(number);
         let size = self.checkpoint_size(&rewrites);
         let needed = DATA_START + size + room + SEGMENT_UNIT;
         let spare = self.take_spare(needed.max(self.options.segment_bytes))?;
         let length = spare.length;
         let oldest = self.oldest_needed(number, &rewrites);
+        assert!(oldest <= number, "the segment being written is always needed");
         let seal = Seal::new(self.log, number);
         let to = Destination {
             seal: &seal,
@@ -62,6 +70,10 @@ impl<D: Disk> WalWriter<D> {
             SegmentHeader { log: self.log, segment: number, oldest, boot: self.boot, length, previous };
         let (records, moved) = write_checkpoint(to, &mut self.buffers, &self.groups, &rewrites, number);
         let mark = Mark { sequence: self.next, end: DATA_START + self.buffers.batch.len() as u64 };
+        assert!(
+            mark.end + room + self.buffers.mirrors.len() as u64 <= length,
+            "a new segment has room for its checkpoint and the pending write"
+        );
         let name = segment_name(number);
         if !self.has_note_file {
             // The segment's `sync_dir` also covers this file. If the disk is full, the next rotation retries.
