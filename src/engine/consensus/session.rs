@@ -13,14 +13,14 @@ pub struct RequestWindow<V> {
     outcomes: VecDeque<(u64, V)>,
 }
 
-/// What a window knows of a request.
+/// The result of looking up a request id.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Lookup<V> {
-    /// It was never executed.
+    /// The request was never executed.
     New,
-    /// It was executed with this outcome.
+    /// The request was executed with this outcome.
     Duplicate(V),
-    /// It may have been executed, and must not be again.
+    /// The request may have been executed, and must not run again.
     Expired,
 }
 

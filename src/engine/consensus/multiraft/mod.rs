@@ -1,9 +1,8 @@
-//! All groups of one node, as one pure state machine.
+//! Multi-Raft: all groups of one node, as one pure state machine.
 //!
-//! A node routes inputs to its groups by id and messages to peers by replica. Heartbeats of all
-//! groups to one peer leave as one batch (leaders heartbeat on a common grid of the node's clock), so
-//! that their number does not grow with the number of groups. Groups that have nothing to do hibernate and
-//! cost nothing for seconds; one heartbeat between two nodes stands for all of them (`pulse.rs`).
+//! A node routes inputs to groups by id, and messages to peers by replica. Leaders align their heartbeats on the node's clock, and
+//! those for one peer are coalesced into a batch, so the message count does not grow with the number of groups. Idle groups
+//! hibernate, and one heartbeat between two nodes covers all of them (`pulse.rs`).
 //!
 //! One group is stepped at a time, and nothing shared is touched before its step has returned: a
 //! violated invariant stops that group, not the node (see [`Node::quarantine_stepping`]).
@@ -37,7 +36,7 @@ pub struct GroupMessage {
     pub message: Message,
 }
 
-/// Something that happened to the node.
+/// An event for a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum NodeInput {
     /// Time passed. Due whenever [`Node::deadline`] has been reached.
@@ -49,20 +48,20 @@ pub enum NodeInput {
         /// Its input.
         input: Input,
     },
-    /// A node lives, and what its groups say besides.
+    /// A node-level heartbeat arrived.
     Pulse {
-        /// The node.
+        /// The sender.
         peer: PeerId,
-        /// What it says.
+        /// The heartbeat.
         pulse: Pulse,
     },
     /// The connection to a peer was closed by the other side: a hint that it may be dead.
     PeerClosed(PeerId),
-    /// The disk has no room, or has room again.
+    /// The disk is full, or has space again.
     DiskFull(bool),
 }
 
-/// Something the node wants done.
+/// An action for the embedder to carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum NodeOutput {
     /// An output of one group: anything but [`Output::Send`], which is routed to a peer below.
@@ -79,16 +78,16 @@ pub enum NodeOutput {
         /// The message.
         message: GroupMessage,
     },
-    /// Tell a peer that this node lives, with all heartbeats and answers that are due.
+    /// Send a node-level heartbeat, which carries all group heartbeats and replies that are due.
     Pulse {
         /// The peer.
         peer: PeerId,
-        /// What to say.
+        /// The heartbeat.
         pulse: Pulse,
     },
 }
 
-/// What the node counted and dropped.
+/// Counts of the inputs and messages that a node dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct NodeCounters {
     /// Inputs for groups the node does not have.
@@ -103,15 +102,15 @@ pub struct NodeCounters {
 /// before the next `handle`; carry out writes in order and durably before reporting them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Node {
-    /// Boxed, because the map leaves room for as much again.
+    /// Boxed, because the map's spare capacity may equal its length.
     groups: GroupMap<Box<Group>>,
     deadlines: BTreeSet<(Instant, GroupId)>,
     outputs: VecDeque<NodeOutput>,
-    /// What is due for each peer, in the order of peers.
+    /// The heartbeats and replies to coalesce, sorted by peer.
     heartbeats: Vec<(PeerId, Vec<GroupMessage>)>,
     pulses: Pulses,
     grace: Option<Grace>,
-    /// Replicas of hibernating groups whose nodes are not known any more, so that nobody would miss them.
+    /// Replicas of hibernating groups that have lost their route, so that no node-level heartbeat would detect their failure.
     unwatched: Vec<(GroupId, ReplicaId)>,
     stepping: Option<GroupId>,
     counters: NodeCounters,
@@ -123,7 +122,7 @@ struct Group {
     routes: Routes,
     deadline: Option<Instant>,
     /// The group's leader, while the group hibernates.
-    resting: Option<ReplicaId>,
+    hibernating: Option<ReplicaId>,
 }
 
 impl Node {
@@ -140,24 +139,24 @@ impl Node {
         let deadline = replica.deadline();
         self.deadlines.extend(deadline.map(|at| (at, group)));
         self.pulses.add(&replica, &routes, None);
-        self.groups.insert(group, Box::new(Group { replica, routes, deadline, resting: None }));
+        self.groups.insert(group, Box::new(Group { replica, routes, deadline, hibernating: None }));
     }
 
-    /// Takes a group out. Returns its replica, where there was one.
+    /// Removes a group, and returns its replica if it had one.
     pub fn remove_group(&mut self, group: GroupId) -> Option<Replica> {
         let removed = self.groups.remove(&group)?;
         if let Some(at) = removed.deadline {
             self.deadlines.remove(&(at, group));
         }
-        self.pulses.remove(&removed.replica, &removed.routes, removed.resting);
+        self.pulses.remove(&removed.replica, &removed.routes, removed.hibernating);
         Some(removed.replica)
     }
 
-    /// Tells where a group's replicas live. Unknown groups are left alone.
+    /// Updates the peers on which a group's replicas live. Ignores an unknown group.
     pub fn set_routes(&mut self, group: GroupId, routes: Routes) {
         if let Some(entry) = self.groups.get_mut(&group) {
-            self.pulses.add(&entry.replica, &routes, entry.resting);
-            self.pulses.remove(&entry.replica, &entry.routes, entry.resting);
+            self.pulses.add(&entry.replica, &routes, entry.hibernating);
+            self.pulses.remove(&entry.replica, &entry.routes, entry.hibernating);
             let before = core::mem::replace(&mut entry.routes, routes);
             if entry.replica.is_at_rest() && !mutant!(HibernationMissesUnroutedNode) {
                 let left = before.as_slice().iter().filter(|pair| !entry.routes.as_slice().contains(pair));
@@ -187,8 +186,7 @@ impl Node {
         self.groups.get(&group)?.routes.peer_of(replica)
     }
 
-    /// Whether a message of `replica` may come from `peer`: not where it is known to live elsewhere. One that is not
-    /// known yet may be new.
+    /// Whether `peer` may send messages from `replica`: not if that is routed to another peer. An unknown replica may be a new member.
     #[inline]
     #[must_use]
     pub fn may_speak_for(&self, peer: PeerId, group: GroupId, replica: ReplicaId) -> bool {
@@ -200,7 +198,7 @@ impl Node {
         self.groups.iter().map(|(&group, entry)| (group, &entry.replica))
     }
 
-    /// When [`NodeInput::Tick`] is due; `None` while nothing waits for time.
+    /// When the next [`NodeInput::Tick`] is due, or `None` if no timer is running.
     #[inline]
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
@@ -208,19 +206,19 @@ impl Node {
         self.grace.map(|grace| grace.next).or(group).into_iter().chain(self.pulses.deadline()).min()
     }
 
-    /// To be called when the embedder wakes up, before it hands over what has happened. Where [`Node::deadline`] is long past, the
-    /// node has stood still, and maybe its peers with it: for one election time-out it only sends heartbeats and listens, so that
-    /// a pause of the machine costs no leader. That is never prolonged. Returns whether it begins now.
+    /// Call this when the embedder wakes up, before any input. If [`Node::deadline`] is long past, the node was paused, and perhaps
+    /// its peers too. It then suspends timeouts for one election timeout while still sending heartbeats, so that the pause deposes
+    /// no leader. This grace period is never extended. Returns whether one starts now.
     pub fn excuse_lateness(&mut self, now: Now) -> bool {
         let Some(due) = self.deadline().filter(|due| *due < now.monotonic && self.grace.is_none()) else {
             return false;
         };
         let timing = self.groups().next().map(|(_, replica)| replica.timing());
-        self.grace = timing.and_then(|timing| Grace::of_late(timing, due, now.monotonic));
+        self.grace = timing.and_then(|timing| Grace::if_late(timing, due, now.monotonic));
         self.grace.is_some()
     }
 
-    /// What was counted and dropped so far.
+    /// The counts of dropped inputs and messages.
     #[must_use]
     pub fn counters(&self) -> NodeCounters {
         self.counters
@@ -236,13 +234,13 @@ impl Node {
             NodeInput::Tick => self.tick(now),
             NodeInput::Group { group, input } => self.step(now, group, &input),
             NodeInput::Pulse { peer, pulse: Pulse { boot, messages } } => {
-                if self.pulses.heard(peer, boot, now.monotonic) == Heard::Reborn {
-                    self.miss(now, peer);
+                if self.pulses.record(peer, boot, now.monotonic) == Heard::Restarted {
+                    self.suspect(now, peer);
                 }
                 let first = messages.first().map(|message| message.group);
                 for GroupMessage { group, mut message } in messages {
                     let group = first.filter(|_| mutant!(HeartbeatBatchMisrouted)).unwrap_or(group);
-                    self.rely_on_known(peer, group, &mut message);
+                    self.ignore_unrouted_silence(peer, group, &mut message);
                     let heartbeats = matches!(message.body, Body::Heartbeat(_) | Body::HeartbeatReply(_));
                     if heartbeats && self.may_speak_for(peer, group, message.from) {
                         self.step(now, group, &Input::Message { message, payload: None });
@@ -250,7 +248,7 @@ impl Node {
                 }
             }
             NodeInput::PeerClosed(peer) => {
-                self.doubt(now, peer, |group| {
+                self.report_unreachable(now, peer, |group| {
                     !mutant!(DisconnectSkipsActiveGroups) || group.replica.is_at_rest()
                 });
             }
@@ -266,22 +264,20 @@ impl Node {
         self.flush_heartbeats(now);
     }
 
-    /// [`Replica::written`] of a group's replica: for storage that has written when it returns, also while outputs are still
-    /// drained.
+    /// [`Replica::written`] for a group's replica: for synchronous storage, and allowed while outputs are being drained.
     pub fn written(&mut self, now: Now, group: GroupId, token: WriteToken) {
         self.advance(group, |replica| replica.written(now, token));
         self.flush_heartbeats(now);
     }
 
-    /// The next thing to do; `None` when everything is done.
+    /// The next output, or `None` when all are drained.
     #[inline]
     pub fn poll_output(&mut self) -> Option<NodeOutput> {
         self.outputs.pop_front()
     }
 
-    /// After a step panicked (an invariant of that group does not hold): takes the group out and
-    /// names it. Every other group is as it was. The outputs the group had emitted before are
-    /// dropped with it, except those already polled.
+    /// Call this after a step has panicked on a group's invariant. Removes that group and returns its id, leaving the others
+    /// intact. The group's outputs that were not yet polled are dropped with it.
     pub fn quarantine_stepping(&mut self) -> Option<GroupId> {
         let group = self.stepping.take()?;
         self.remove_group(group);
@@ -289,10 +285,10 @@ impl Node {
     }
 
     fn tick(&mut self, now: Now) {
-        self.grace = self.grace.and_then(|grace| grace.rest(now.monotonic));
+        self.grace = self.grace.and_then(|grace| grace.remaining(now.monotonic));
         if self.grace.is_some() {
             let groups: Vec<_> = self.groups.keys().copied().collect();
-            return groups.into_iter().for_each(|group| self.advance(group, |replica| replica.speak_up(now)));
+            return groups.into_iter().for_each(|group| self.advance(group, |replica| replica.force_heartbeat(now)));
         }
         // A step may set a deadline that is due again at once; those wait for the next tick.
         let due: Vec<_> = self
@@ -304,29 +300,29 @@ impl Node {
         for group in due {
             self.step(now, group, &Input::Tick);
         }
-        for peer in self.pulses.silent(now.monotonic) {
-            self.miss(now, peer);
+        for peer in self.pulses.newly_suspected(now.monotonic) {
+            self.suspect(now, peer);
         }
     }
 
-    /// A peer is not heard of any more, or not the one it was: hibernating groups would notice late.
-    fn miss(&mut self, now: Now, peer: PeerId) {
-        self.doubt(now, peer, |group| group.replica.is_at_rest());
+    /// Reports a silent or restarted peer to the hibernating groups, which would notice late by themselves.
+    fn suspect(&mut self, now: Now, peer: PeerId) {
+        self.report_unreachable(now, peer, |group| group.replica.is_at_rest());
     }
 
-    /// Tells these groups that the replicas on a peer may be gone.
-    fn doubt(&mut self, now: Now, peer: PeerId, concerns: impl Fn(&Group) -> bool) {
+    /// Tells the groups that `concerns` selects that their replicas on `peer` may be down.
+    fn report_unreachable(&mut self, now: Now, peer: PeerId, concerns: impl Fn(&Group) -> bool) {
         let groups = self.groups.iter().filter(|(_, entry)| concerns(entry));
-        let doubted: Vec<_> = groups
+        let affected: Vec<_> = groups
             .flat_map(|(&group, entry)| entry.routes.replicas_on(peer).map(move |replica| (group, replica)))
             .collect();
-        for (group, replica) in doubted {
+        for (group, replica) in affected {
             self.step(now, group, &Input::Unreachable(replica));
         }
     }
 
-    /// Only a node that would be missed may let its leaders be silent.
-    fn rely_on_known(&self, peer: PeerId, group: GroupId, message: &mut Message) {
+    /// Ignores the announced silence of a leader that is not routed to `peer`, because its node's failure would go undetected.
+    fn ignore_unrouted_silence(&self, peer: PeerId, group: GroupId, message: &mut Message) {
         if let Body::Heartbeat(heartbeat) = &mut message.body
             && !heartbeat.silence.is_zero()
             && self.peer_of(group, message.from) != Some(peer)
@@ -339,7 +335,7 @@ impl Node {
         self.advance(group, |replica| replica.step(now, input));
     }
 
-    /// Has a replica do something, and passes on what follows from it.
+    /// Steps a replica, routes its outputs, and updates its hibernation state and its timer.
     fn advance(&mut self, group: GroupId, step: impl FnOnce(&mut Replica)) {
         let Some(entry) = self.groups.get_mut(&group) else {
             self.counters.unknown_group += 1;
@@ -366,14 +362,14 @@ impl Node {
                 output => self.outputs.push_back(NodeOutput::Group { group, output }),
             }
         }
-        let resting = entry.replica.silent_leader();
-        if resting.is_some() {
+        let hibernating = entry.replica.hibernating_leader();
+        if hibernating.is_some() {
             entry.replica.release_buffers();
         }
-        if resting != entry.resting {
-            self.pulses.wake(&entry.replica, &entry.routes, entry.resting);
-            self.pulses.rest(&entry.replica, &entry.routes, resting);
-            entry.resting = resting;
+        if hibernating != entry.hibernating {
+            self.pulses.wake(&entry.replica, &entry.routes, entry.hibernating);
+            self.pulses.hibernate(&entry.replica, &entry.routes, hibernating);
+            entry.hibernating = hibernating;
         }
         let deadline = entry.replica.deadline();
         if deadline != entry.deadline {
@@ -387,7 +383,7 @@ impl Node {
         self.stepping = None;
     }
 
-    /// Everything that is due for a peer leaves together, and so does the sign that this node lives.
+    /// Emits one pulse for each peer that has coalesced heartbeats or is due a node-level heartbeat.
     fn flush_heartbeats(&mut self, now: Now) {
         if self.pulses.is_due(now.monotonic) {
             for peer in self.pulses.begin(now.monotonic) {

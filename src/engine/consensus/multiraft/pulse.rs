@@ -1,80 +1,78 @@
-//! Heartbeats between nodes.
+//! Node-level heartbeats (*pulses*): the failure detector for hibernating groups.
 //!
-//! Leaders of hibernating groups are silent for seconds, and their followers rely on them all the same. That is sound
-//! for as long as the node they live on is heard of: so two nodes tell each other that they live, as often as a
-//! busy leader would, while one of them leads a hibernating group that the other has a replica of. One sign stands for
-//! all groups, and carries whatever heartbeats are due. Groups that do not hibernate speak for themselves.
+//! A hibernating leader is silent for seconds, and its followers trust it as long as its node is alive. So two nodes exchange
+//! pulses at the normal heartbeat interval while one leads a hibernating group of which the other has a replica. One pulse covers
+//! all groups, and carries the group heartbeats that are due. Active groups detect failures by their own heartbeats.
 //!
-//! A peer that was not heard of for an election time-out, or that began a new life, is missed: once, until it is
-//! heard of again. A node that begins a life tells everybody for as long, so that those who relied on the earlier
-//! one need not wait.
+//! A peer is suspected when it has been silent for an election timeout or has restarted. It is reported once, until it is heard
+//! from again. A starting node sends pulses to all peers for an election timeout, so that they notice the restart without waiting.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use super::{GroupMessage, Routes};
 use crate::raft::{BootEpoch, Instant, PeerId, Replica, ReplicaId, Timing};
 
-/// A node lives, and what its groups say besides.
+/// A node-level heartbeat, with the coalesced heartbeats of the node's groups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Pulse {
-    /// The node's life: leaders of an earlier one lead no more.
+    /// The sender's incarnation. The leaders of an earlier one are gone.
     pub boot: BootEpoch,
-    /// All due heartbeats and answers to heartbeats, of any groups.
+    /// The heartbeats and heartbeat replies of any groups.
     pub messages: Vec<GroupMessage>,
 }
 
-/// What a heartbeat says of its sender.
+/// What a pulse reveals about its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Heard {
-    /// The same life as before, or the first one known.
+    /// The same incarnation as before, or the first one seen.
     Alive,
-    /// It was restarted since.
-    Reborn,
+    /// A new incarnation.
+    Restarted,
 }
 
-/// What a node knows of its peers' lives, and tells them of its own.
+/// A node's state for sending pulses and monitoring its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Pulses {
-    /// This node's life.
+    /// This node's incarnation.
     boot: BootEpoch,
-    /// Those of its groups: all have the same.
+    /// The timeouts, which all groups share. `None` if hibernation is off.
     timing: Option<Timing>,
     peers: BTreeMap<PeerId, Peer>,
     /// Pairs of a hibernating group and a peer that relies on this node for it.
-    resting: usize,
-    /// Until when everybody is told of this life; `None` before the first sign of it.
-    introduced: Option<Instant>,
-    /// When the next heartbeat is due, where one is needed.
+    hibernating: usize,
+    /// Until when this incarnation is announced to all peers. `None` before the first pulse.
+    announce_until: Option<Instant>,
+    /// When the next pulse is due, if one is needed.
     next: Instant,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 struct Peer {
-    /// Groups shared with it.
+    /// The number of groups shared with this peer.
     groups: usize,
-    /// Those of them that hibernate and are led here or there.
-    resting: usize,
-    /// The one it was heard of in.
-    life: Option<BootEpoch>,
-    /// When it was heard of, or looked for in vain first; `None` until it is looked for.
-    heard: Option<Instant>,
-    missed: bool,
+    /// How many of them hibernate and are led by this node or by the peer.
+    hibernating: usize,
+    /// The incarnation of its last pulse.
+    boot: Option<BootEpoch>,
+    /// When its last pulse arrived, or monitoring began. `None` until the first check.
+    last_heard: Option<Instant>,
+    suspected: bool,
 }
 
 impl Pulses {
-    /// A group is added. `resting` is its leader, where it hibernates.
-    pub(super) fn add(&mut self, replica: &Replica, routes: &Routes, resting: Option<ReplicaId>) {
+    /// Registers a group. `hibernating` is its leader, if it hibernates.
+    pub(super) fn add(&mut self, replica: &Replica, routes: &Routes, hibernating: Option<ReplicaId>) {
         self.boot = replica.boot();
         self.timing = Some(replica.timing()).filter(|timing| timing.hibernation.is_some());
         for peer in others(replica, routes) {
             self.peers.entry(peer).or_default().groups += 1;
         }
-        self.rest(replica, routes, resting);
+        self.hibernate(replica, routes, hibernating);
     }
 
-    /// A group is taken out.
-    pub(super) fn remove(&mut self, replica: &Replica, routes: &Routes, resting: Option<ReplicaId>) {
-        self.wake(replica, routes, resting);
+    /// Unregisters a group.
+    pub(super) fn remove(&mut self, replica: &Replica, routes: &Routes, hibernating: Option<ReplicaId>) {
+        self.wake(replica, routes, hibernating);
         for peer in others(replica, routes) {
             let shared = self.peers.get_mut(&peer).expect("it was counted when the group was added");
             shared.groups -= 1;
@@ -84,75 +82,74 @@ impl Pulses {
         }
     }
 
-    /// A group hibernates: its leader's node and the others rely on each other from now on.
-    pub(super) fn rest(&mut self, replica: &Replica, routes: &Routes, leader: Option<ReplicaId>) {
-        for peer in reliant(replica, routes, leader) {
+    /// Records that a group hibernates: its leader's node and the other nodes now monitor each other.
+    pub(super) fn hibernate(&mut self, replica: &Replica, routes: &Routes, leader: Option<ReplicaId>) {
+        for peer in monitored_peers(replica, routes, leader) {
             let shared = self.peers.get_mut(&peer).expect("it was counted when the group was added");
-            if shared.resting == 0 {
-                // It had no reason to say anything before.
-                shared.heard = None;
+            if shared.hibernating == 0 {
+                // The peer had no reason to send pulses until now.
+                shared.last_heard = None;
             }
-            shared.resting += 1;
-            self.resting += 1;
+            shared.hibernating += 1;
+            self.hibernating += 1;
         }
     }
 
-    /// A group that `leader` let rest does so no more.
+    /// Records that a group which hibernated under `leader` has woken.
     pub(super) fn wake(&mut self, replica: &Replica, routes: &Routes, leader: Option<ReplicaId>) {
-        for peer in reliant(replica, routes, leader) {
+        for peer in monitored_peers(replica, routes, leader) {
             let shared = self.peers.get_mut(&peer).expect("it was counted when the group was added");
-            shared.resting -= 1;
-            self.resting -= 1;
+            shared.hibernating -= 1;
+            self.hibernating -= 1;
         }
     }
 
-    /// This node's life.
+    /// This node's incarnation.
     pub(super) fn boot(&self) -> BootEpoch {
         self.boot
     }
 
-    /// When [`NodeInput::Tick`](super::NodeInput::Tick) is due: for the next heartbeat, no sooner. That a
-    /// peer is silent is seen then.
+    /// When [`NodeInput::Tick`](super::NodeInput::Tick) is due for the next pulse. Silent peers are detected then too.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let is_new = self.introduced.is_none_or(|until| self.next < until);
-        let needed = self.resting > 0 || is_new && !self.peers.is_empty();
+        let is_new = self.announce_until.is_none_or(|until| self.next < until);
+        let needed = self.hibernating > 0 || is_new && !self.peers.is_empty();
         (self.timing.is_some() && needed).then_some(self.next)
     }
 
-    /// Whether the next heartbeat is due.
+    /// Whether the next pulse is due.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.deadline().is_some_and(|at| at <= now)
     }
 
-    /// Begins to tell those who need to know. Returns who that is.
+    /// Schedules the next pulse, and returns the peers that get one now.
     pub(super) fn begin(&mut self, now: Instant) -> impl Iterator<Item = PeerId> + use<'_> {
         let timing = self.timing.unwrap_or_default();
         self.next = timing.next_heartbeat(now);
-        let is_new = now < *self.introduced.get_or_insert(now + timing.election);
-        self.peers.iter().filter(move |(_, peer)| is_new || peer.resting > 0).map(|(&peer, _)| peer)
+        let is_new = now < *self.announce_until.get_or_insert(now + timing.election);
+        self.peers.iter().filter(move |(_, peer)| is_new || peer.hibernating > 0).map(|(&peer, _)| peer)
     }
 
-    /// A peer lives.
-    pub(super) fn heard(&mut self, peer: PeerId, boot: BootEpoch, now: Instant) -> Heard {
+    /// Records a pulse from a peer.
+    pub(super) fn record(&mut self, peer: PeerId, boot: BootEpoch, now: Instant) -> Heard {
         // A node that shares no group is of no interest.
         let Some(known) = self.peers.get_mut(&peer) else { return Heard::Alive };
-        let before = known.life.replace(boot);
-        (known.heard, known.missed) = (Some(now), false);
-        if before.is_some_and(|earlier| earlier != boot) { Heard::Reborn } else { Heard::Alive }
+        let before = known.boot.replace(boot);
+        (known.last_heard, known.suspected) = (Some(now), false);
+        if before.is_some_and(|earlier| earlier != boot) { Heard::Restarted } else { Heard::Alive }
     }
 
-    /// Peers that are missed from now on.
-    pub(super) fn silent(&mut self, now: Instant) -> Vec<PeerId> {
-        let Some(timing) = self.timing.filter(|_| self.resting > 0 && !mutant!(HibernationMissesSilentNode))
+    /// Marks the peers that have newly timed out as suspected, and returns them.
+    pub(super) fn newly_suspected(&mut self, now: Instant) -> Vec<PeerId> {
+        let Some(timing) = self.timing.filter(|_| self.hibernating > 0 && !mutant!(HibernationMissesSilentNode))
         else {
             return Vec::new();
         };
         let mut silent = Vec::new();
-        // Nothing rests that relies on one who was never heard of: its groups ask for themselves.
-        let relied_on = |known: &Peer| known.resting > 0 && known.life.is_some() && !known.missed;
+        // No hibernating group relies on a peer that was never heard from: its groups use their own timeouts.
+        let relied_on = |known: &Peer| known.hibernating > 0 && known.boot.is_some() && !known.suspected;
         for (&peer, known) in self.peers.iter_mut().filter(|(_, known)| relied_on(known)) {
-            if now.since(*known.heard.get_or_insert(now)) >= timing.election {
-                known.missed = true;
+            if now.since(*known.last_heard.get_or_insert(now)) >= timing.election {
+                known.suspected = true;
                 silent.push(peer);
             }
         }
@@ -167,7 +164,7 @@ fn others<'a>(replica: &Replica, routes: &'a Routes) -> impl Iterator<Item = Pee
 }
 
 /// The nodes that this one relies on while the group hibernates, and that rely on it.
-fn reliant<'a>(
+fn monitored_peers<'a>(
     replica: &Replica,
     routes: &'a Routes,
     leader: Option<ReplicaId>,

@@ -1,10 +1,10 @@
-//! On which peer each replica of a group lives.
+//! The routing table of one group.
 
 use alloc::vec::Vec;
 
 use crate::raft::{PeerId, ReplicaId};
 
-/// On which peer each replica of a group lives. Small: a group has a handful of replicas.
+/// Maps each replica of a group to its peer. A plain list, because a group has only a few replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Routes(Vec<(ReplicaId, PeerId)>);
 
@@ -16,7 +16,7 @@ impl Routes {
         self.0.iter().find(|(id, _)| *id == replica).map(|&(_, peer)| peer)
     }
 
-    /// The replicas that live on a peer: an earlier one may still be followed when another has taken its place.
+    /// The replicas on a peer. There may be several: an old replica may still be followed after a new one has replaced it.
     pub fn replicas_on(&self, peer: PeerId) -> impl Iterator<Item = ReplicaId> {
         self.0.iter().filter(move |(_, on)| *on == peer).map(|&(id, _)| id)
     }

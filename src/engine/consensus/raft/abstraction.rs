@@ -1,37 +1,32 @@
-//! A replica without what only its history has left in it, for a model checker.
+//! State abstraction for a model checker.
 //!
-//! A checker that enumerates every behaviour must recognise a state it has met before. Two replicas that
-//! will answer every input alike may still differ in numbers: the time of day, how often they drew, how
-//! many writes they have done. [`Replica::abstract_history`] takes those out. It exists only with the feature
-//! `model`, and no production code calls it.
+//! An exhaustive checker must recognise states that it has visited. Two replicas that respond alike to every input may still differ
+//! in times, draw counts and write sequence numbers. [`Replica::abstract_history`] normalises those. It exists only with the
+//! feature `model`, and no production code calls it.
 //!
-//! # Why nothing that is unsafe is lost
+//! # Soundness
 //!
 //! Every reachable state of a real replica, and every step from it, has its image under the abstraction,
 //! so a property that holds of all abstract states holds of all real ones:
 //!
-//! - **Time.** Instants answer a few questions only: is the deadline reached (`tick`), is a heartbeat due, is a check
-//!   of the majority due and passed (`leader_tick`, `still_leads`), was the leader heard of lately (`is_content`),
-//!   does the own disk answer (`still_leads`), did a snapshot move lately. Each is a yes or a no. Whoever steps the abstract replica chooses the answer
-//!   with one of three times: [`Replica::SOON`], at which nothing is overdue, [`Replica::at_heartbeat`], at which a
-//!   heartbeat is and nothing else, [`Replica::LATE`], at which everything is. No real input depends on another
-//!   mixture: a tick of a leader whose check is due steps down, or passes and goes on to the heartbeat; any
-//!   other input looks at one answer. Clocks of different replicas are not compared, so each step may choose
-//!   freely: that allows more than any real clocks do, never less.
-//!   That nobody took over in time is noticed at a heartbeat, so the next heartbeat is taken for that: a
-//!   transfer that goes on behind it differs only in what it refuses and repeats.
-//! - **Chance.** Draws set deadlines and nothing else.
-//! - **Writes.** Sequence numbers are compared with each other only; they are counted from the latest settled
-//!   write, so the oldest write under way is always number 1.
-//! - **Counters** are read by nobody inside.
-//! - **Reads** are no part of a model: followers ask nothing, and there are no leases, because what makes those
-//!   sound is that clocks are compared.
-//! - **Windows** are compared with limits: messages and bytes in flight, bytes not committed. A scope must be too
+//! - **Time.** Instants decide only a few conditions: whether the deadline is reached (`tick`), a heartbeat is due, check-quorum is
+//!   due and passes (`leader_tick`, `passes_quorum_check`), the leader is live (`has_live_leader`), the disk is stalled
+//!   (`passes_quorum_check`), or a snapshot transfer has made progress. The checker chooses them with one of three times:
+//!   [`Replica::SOON`], at which nothing is due, [`Replica::at_heartbeat`], at which only a heartbeat is, and [`Replica::LATE`], at
+//!   which everything is. No real input depends on another combination: a leader whose check-quorum is due steps down, or passes
+//!   and goes on to the heartbeat, and any other input tests one condition. Clocks of different replicas are never compared, so
+//!   each step may choose freely, which over-approximates real clocks. A transfer's timeout is noticed at a heartbeat, so the next
+//!   heartbeat stands for it: a longer transfer differs only in what it refuses and resends.
+//! - **Randomness.** Draws only set deadlines.
+//! - **Writes.** Sequence numbers are compared only with each other. They are renumbered so that the oldest unsettled write is 1.
+//! - **Counters** are never read by the core.
+//! - **Reads** are not modelled: there are no follower reads, and no leases, whose safety depends on comparing clocks.
+//! - **Windows** are compared with the limits on messages and bytes in flight and on uncommitted bytes. A model's scope must be too
 //!   small to reach one ([`kotoba_base::limits`]).
-//! - **Votes** are counted, so the order in which they came is of no consequence.
+//! - **Votes** are counted, so their order is irrelevant.
 //!
-//! What stays is all the rest: role, term, vote, log, commit, configurations, what is known of every
-//! follower, rounds, what is durable, and which messages wait for which write.
+//! Everything else is kept: role, term, vote, log, commit index, configurations, each follower's progress, rounds, the durable
+//! index, and which messages wait for which write.
 
 use super::{
     progress::{Progress, Stage},
@@ -53,17 +48,16 @@ impl Replica {
         Now { monotonic: Self::SOON.monotonic + self.settings.timing.heartbeat, wall: None }
     }
 
-    /// Forgets times, draws and counts; the head of `abstraction.rs` says why that is sound. Outputs
-    /// must be drained, time-outs longer than the interval of heartbeats, and every later input handled at one of
-    /// the three times.
+    /// Normalises times, draws and counters; `abstraction.rs` explains why that is sound. Outputs must be drained, the election
+    /// timeout must exceed the heartbeat interval, and every later input must be handled at one of the three times.
     pub fn abstract_history(&mut self) {
         assert!(self.outputs.is_empty(), "drain poll_output to None before");
         let timing = self.settings.timing;
-        assert!(timing.heartbeat < timing.election, "a heartbeat comes before a time-out");
-        assert!(timing.lease.is_none() && self.bound.is_none(), "no lease is sound where time is abstract");
-        assert!(self.asked.is_empty(), "reads are no part of a model");
+        assert!(timing.heartbeat < timing.election, "a heartbeat precedes the election timeout");
+        assert!(timing.lease.is_none() && self.given_promise.is_none(), "leases are unsound in abstract time");
+        assert!(self.follower_reads.is_empty(), "reads are not modelled");
         self.draws = 0;
-        self.leaderless = 0;
+        self.leaderless_timeouts = 0;
         self.counters = super::Counters::default();
         self.durability.abstract_history();
         let (heartbeat, timeout) = (self.at_heartbeat().monotonic, Self::SOON.monotonic + timing.election);
@@ -81,8 +75,8 @@ impl Replica {
 fn abstract_follower(follower: &mut Follower, timeout: Instant) {
     follower.deadline = timeout;
     if let Some(following) = &mut follower.leader {
-        following.heard = Replica::SOON.monotonic;
-        following.patience = timeout.since(Replica::SOON.monotonic);
+        following.last_heard = Replica::SOON.monotonic;
+        following.timeout = timeout.since(Replica::SOON.monotonic);
     }
 }
 
@@ -94,30 +88,30 @@ fn abstract_candidate(candidate: &mut Candidate, timeout: Instant) {
 fn abstract_leader(leader: &mut Leader, heartbeat: Instant, timeout: Instant) {
     leader.next_heartbeat = heartbeat;
     leader.quorum_check = timeout;
-    leader.active = Replica::SOON.monotonic;
-    if let Pace::Rest { since, .. } = &mut leader.pace {
+    leader.last_active = Replica::SOON.monotonic;
+    if let Pace::Hibernating { since, .. } = &mut leader.pace {
         *since = Replica::SOON.monotonic;
     }
     leader.uncommitted.forget();
     if let Some(transfer) = &mut leader.transfer {
         transfer.deadline = heartbeat;
     }
-    if let Some(witnessed) = &mut leader.witnessed {
-        witnessed.waiting = witnessed.waiting.map(|_| Replica::SOON.monotonic);
+    if let Some(witness_state) = &mut leader.witness_state {
+        witness_state.waiting = witness_state.waiting.map(|_| Replica::SOON.monotonic);
     }
-    leader.offered = leader.offered.map(|_| Replica::SOON.monotonic);
+    leader.timeout_now_sent = leader.timeout_now_sent.map(|_| Replica::SOON.monotonic);
     for (_, progress) in &mut leader.followers {
         abstract_progress(progress);
     }
 }
 
 fn abstract_progress(progress: &mut Progress) {
-    progress.heard = Replica::SOON.monotonic;
+    progress.last_heard = Replica::SOON.monotonic;
     match &mut progress.stage {
         Stage::Probe { .. } => {}
         Stage::Replicate { inflight } => inflight.forget(),
         Stage::Snapshot(sending) => {
-            (sending.moved, sending.begun) = (Replica::SOON.monotonic, Replica::SOON.monotonic);
+            (sending.last_progress, sending.last_rewind) = (Replica::SOON.monotonic, Replica::SOON.monotonic);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Messages as bytes, for embedders without a format of their own.
+//! A wire encoding of messages, for embedders without a format of their own.
 //!
-//! A version byte, then the message (postcard). What a remote sent is checked here as far as a message alone can tell: what
-//! [`Message::decode`] returns keeps every promise of its type. The payloads of an [`Append`] and the bytes of a
-//! [`SnapshotChunk`] travel beside it; `GroupLog` packs both.
+//! The format is a version byte, then the message (postcard). Decoding validates a message as far as is possible without a
+//! replica's state, so the result of [`Message::decode`] satisfies the invariants of its type. The payloads of an [`Append`] and
+//! the bytes of a [`SnapshotChunk`] are sent separately; `GroupLog` packs both.
 
 use alloc::{boxed::Box, vec, vec::Vec};
 use core::{fmt, num::NonZeroU64, time::Duration};
@@ -24,22 +24,22 @@ use super::{
 };
 
 const VERSION: u8 = 1;
-/// No log reaches a larger index, term or round, and no sum of two of them overflows.
+/// The largest valid index, term or round. No log gets that far, and the sum of two cannot overflow.
 const NUMBER_MAX: u64 = u64::MAX >> 1;
 
-/// Why bytes are no message. Drop them: the sender repeats what still matters.
+/// Why a message cannot be decoded. Drop it: the sender retransmits what still matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageError {
-    /// Another version of this library wrote them.
+    /// Another version of this library encoded the message.
     Version(u8),
-    /// They end too early, go on behind the message, or hold an index, term or promise that is out of range.
+    /// The bytes are truncated, have trailing data, or hold an index, term or promise that is out of range.
     Malformed,
-    /// The entries of an append do not follow each other, or are too many.
+    /// The entries of an append are out of order, or too many.
     Entries,
     /// A chunk of a snapshot is empty, too large, or lies outside the snapshot.
     Chunk,
-    /// The members are no configuration.
+    /// A configuration is invalid.
     Configuration(ConfigurationError),
 }
 
@@ -66,23 +66,23 @@ impl From<ConfigurationError> for MessageError {
 }
 
 impl Message {
-    /// The message as bytes, without the payloads that travel beside it.
+    /// Encodes the message, without its payloads.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let sent =
-            Sent { from: self.from.0, to: self.to.0, term: self.term.into(), said: WireBody::of(&self.body) };
-        postcard::to_extend(&sent, vec![VERSION]).expect("numbers and lists always encode")
+        let wire =
+            WireMessage { from: self.from.0, to: self.to.0, term: self.term.into(), body: WireBody::of(&self.body) };
+        postcard::to_extend(&wire, vec![VERSION]).expect("numbers and lists always encode")
     }
 
-    /// The message that `bytes` stand for.
+    /// Decodes and validates a message.
     ///
     /// # Errors
-    /// Where they stand for none that a replica could have sent.
+    /// If no replica could have sent these bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
         match bytes.split_first() {
             Some((&VERSION, body)) => {
-                let (sent, rest) = postcard::take_from_bytes(body).map_err(|_| MessageError::Malformed)?;
-                if rest.is_empty() { Sent::message(sent) } else { Err(MessageError::Malformed) }
+                let (wire, rest) = postcard::take_from_bytes(body).map_err(|_| MessageError::Malformed)?;
+                if rest.is_empty() { WireMessage::message(wire) } else { Err(MessageError::Malformed) }
             }
             Some((&version, _)) => Err(MessageError::Version(version)),
             None => Err(MessageError::Malformed),
@@ -127,56 +127,56 @@ macro_rules! numbers {
 numbers!(Index, Term, Round);
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-struct Place {
+struct WirePosition {
     index: Number,
     term: Number,
 }
 
-impl From<Position> for Place {
+impl From<Position> for WirePosition {
     fn from(position: Position) -> Self {
         Self { index: position.index.into(), term: position.term.into() }
     }
 }
 
-impl From<Place> for Position {
-    fn from(place: Place) -> Self {
-        Self::new(place.index.into(), place.term.into())
+impl From<WirePosition> for Position {
+    fn from(position: WirePosition) -> Self {
+        Self::new(position.index.into(), position.term.into())
     }
 }
 
 /// The order of variants and fields is the format: add new ones at the end, under a new version.
 #[derive(Serialize, Deserialize)]
-struct Sent {
+struct WireMessage {
     from: u64,
     to: u64,
     term: Number,
-    said: WireBody,
+    body: WireBody,
 }
 
 #[derive(Serialize, Deserialize)]
 enum WireBody {
-    RequestVote { real: bool, campaign_term: Number, last: Place, transfer: bool },
+    RequestVote { real: bool, campaign_term: Number, last: WirePosition, transfer: bool },
     RequestVoteReply { real: bool, campaign_term: Number, granted: bool },
-    Append(Appended),
+    Append(WireAppend),
     Accepted { index: Number, round: Number },
-    Rejected { prev: Number, hint: Place, round: Number },
+    Rejected { prev: Number, hint: WirePosition, round: Number },
     Heartbeat { commit: Number, round: Number, sent: Number, silence_millis: u64, promise_millis: u32 },
     HeartbeatReply { round: Number, verified: Option<Number>, promised: bool },
-    SnapshotChunk(Part),
-    LogStart(Start),
-    SnapshotReply { position: Place, next_offset: u64 },
+    SnapshotChunk(WireChunk),
+    LogStart(WireSnapshotMeta),
+    SnapshotReply { position: WirePosition, next_offset: u64 },
     Prepare { at_least: Number },
     Ready(Option<(u64, Number, u64)>),
-    SendPart { to: u64, part: Part },
-    TimeoutNow { last: Place },
+    SendChunk { to: u64, chunk: WireChunk },
+    TimeoutNow { last: WirePosition },
     ReadIndex { boot: u64, number: u64, by_lease: bool },
     ReadIndexReply { boot: u64, number: u64, index: Option<Number> },
 }
 
 #[derive(Serialize, Deserialize)]
-struct Appended {
-    prev: Place,
-    runs: Vec<Place>,
+struct WireAppend {
+    prev: WirePosition,
+    runs: Vec<WirePosition>,
     bytes: u64,
     configurations: Vec<(Number, Vec<u8>)>,
     commit: Number,
@@ -186,15 +186,15 @@ struct Appended {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Start {
-    position: Place,
+struct WireSnapshotMeta {
+    position: WirePosition,
     configuration: Vec<u8>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Part {
+struct WireChunk {
     id: u64,
-    start: Start,
+    start: WireSnapshotMeta,
     total: u64,
     offset: u64,
     length: u64,
@@ -204,18 +204,18 @@ struct Part {
 impl WireBody {
     fn of(body: &Body) -> Self {
         match body {
-            Body::RequestVote(ask) => Self::RequestVote {
-                real: ask.ballot == VoteKind::Vote,
-                campaign_term: ask.campaign_term.into(),
-                last: ask.last.into(),
-                transfer: ask.reason == CampaignReason::Transfer,
+            Body::RequestVote(request) => Self::RequestVote {
+                real: request.ballot == VoteKind::Vote,
+                campaign_term: request.campaign_term.into(),
+                last: request.last.into(),
+                transfer: request.reason == CampaignReason::Transfer,
             },
             Body::RequestVoteReply(reply) => Self::RequestVoteReply {
                 real: reply.ballot == VoteKind::Vote,
                 campaign_term: reply.campaign_term.into(),
                 granted: reply.granted,
             },
-            Body::Append(append) => Self::Append(Appended::of(append)),
+            Body::Append(append) => Self::Append(WireAppend::of(append)),
             Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(index), round }) => {
                 Self::Accepted { index: (*index).into(), round: (*round).into() }
             }
@@ -234,8 +234,8 @@ impl WireBody {
                 verified: reply.verified.map(Into::into),
                 promised: reply.promised,
             },
-            Body::SnapshotChunk(chunk) => Self::SnapshotChunk(Part::of(chunk)),
-            Body::LogStart(meta) => Self::LogStart(Start::of(meta)),
+            Body::SnapshotChunk(chunk) => Self::SnapshotChunk(WireChunk::of(chunk)),
+            Body::LogStart(meta) => Self::LogStart(WireSnapshotMeta::of(meta)),
             Body::SnapshotReply(reply) => {
                 Self::SnapshotReply { position: reply.position.into(), next_offset: reply.next_offset }
             }
@@ -244,9 +244,9 @@ impl WireBody {
                 Delegate::Ready(built) => {
                     Self::Ready(built.map(|built| (built.id.0, built.index.into(), built.bytes)))
                 }
-                Delegate::Send { to, chunk } => Self::SendPart { to: to.0, part: Part::of(chunk) },
+                Delegate::Send { to, chunk } => Self::SendChunk { to: to.0, chunk: WireChunk::of(chunk) },
             },
-            Body::TimeoutNow(ask) => Self::TimeoutNow { last: ask.last.into() },
+            Body::TimeoutNow(request) => Self::TimeoutNow { last: request.last.into() },
             Body::ReadIndex(ReadIndex { question, mode }) => Self::ReadIndex {
                 boot: question.boot.0,
                 number: question.number,
@@ -261,12 +261,12 @@ impl WireBody {
     }
 }
 
-impl Sent {
+impl WireMessage {
     fn message(self) -> Result<Message, MessageError> {
         let term = Term::from(self.term);
         let ballot = |real| if real { VoteKind::Vote } else { VoteKind::PreVote };
         let question = |boot, number| ReadIndexId { boot: BootEpoch(boot), number };
-        let body = match self.said {
+        let body = match self.body {
             WireBody::RequestVote { real, campaign_term, last, transfer } => Body::RequestVote(RequestVote {
                 ballot: ballot(real),
                 campaign_term: campaign_term.into(),
@@ -306,7 +306,7 @@ impl Sent {
                 verified: verified.map(Into::into),
                 promised,
             }),
-            WireBody::SnapshotChunk(part) => Body::SnapshotChunk(Box::new(part.chunk()?)),
+            WireBody::SnapshotChunk(chunk) => Body::SnapshotChunk(Box::new(chunk.chunk()?)),
             WireBody::LogStart(start) => Body::LogStart(Box::new(start.meta()?)),
             WireBody::SnapshotReply { position, next_offset } => {
                 Body::SnapshotReply(SnapshotReply { position: position.into(), next_offset })
@@ -325,8 +325,8 @@ impl Sent {
                 }
                 Body::Delegate(Box::new(Delegate::Ready(built)))
             }
-            WireBody::SendPart { to, part } => {
-                Body::Delegate(Box::new(Delegate::Send { to: ReplicaId(to), chunk: Box::new(part.chunk()?) }))
+            WireBody::SendChunk { to, chunk } => {
+                Body::Delegate(Box::new(Delegate::Send { to: ReplicaId(to), chunk: Box::new(chunk.chunk()?) }))
             }
             WireBody::TimeoutNow { last } => Body::TimeoutNow(TimeoutNow { last: last.into() }),
             WireBody::ReadIndex { boot, number, by_lease } => Body::ReadIndex(ReadIndex {
@@ -342,7 +342,7 @@ impl Sent {
     }
 }
 
-impl Appended {
+impl WireAppend {
     fn of(append: &Append) -> Self {
         let configuration = |entry: &ConfigurationEntry| (entry.index.into(), entry.configuration.encode());
         Self {
@@ -357,7 +357,7 @@ impl Appended {
         }
     }
 
-    /// Indices ascend from `prev` on, and terms from its term to that of the message.
+    /// Validates that indexes ascend from `prev`, and terms from its term up to the message's.
     fn append(self, term: Term) -> Result<Append, MessageError> {
         let prev = Position::from(self.prev);
         let (mut runs, mut before) = (TermRuns::default(), prev);
@@ -394,7 +394,7 @@ impl Appended {
     }
 }
 
-impl Start {
+impl WireSnapshotMeta {
     fn of(meta: &SnapshotMeta) -> Self {
         Self { position: meta.position.into(), configuration: meta.configuration.encode() }
     }
@@ -405,12 +405,12 @@ impl Start {
     }
 }
 
-impl Part {
+impl WireChunk {
     fn of(chunk: &SnapshotChunk) -> Self {
         let SnapshotDescriptor { id, meta, bytes } = &chunk.snapshot;
         Self {
             id: id.0,
-            start: Start::of(meta),
+            start: WireSnapshotMeta::of(meta),
             total: *bytes,
             offset: chunk.offset,
             length: chunk.length,

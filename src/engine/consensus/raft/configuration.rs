@@ -1,8 +1,7 @@
-//! Who the members of a group are.
+//! Cluster configurations: the voters, learners and witnesses of a group.
 //!
-//! A configuration takes effect when it is appended and is rolled back if its entry is truncated
-//! (Raft thesis, section 4.1). The joint half (`outgoing`) is part of the format from the first
-//! version; while it is not empty, every decision needs a majority of both halves (section 4.3).
+//! A configuration takes effect when it is appended, and is rolled back if its entry is truncated (Raft thesis, section 4.1). While
+//! `outgoing` is not empty the configuration is joint, and every decision needs a majority of both halves (section 4.3).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -11,28 +10,25 @@ use kotoba_base::limits::MEMBERS_MAX;
 
 use super::types::{Index, ReplicaId};
 
-/// The members of a group, each list sorted and free of repetition.
+/// The members of a group. Each list is sorted and has no duplicates.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct Configuration {
-    /// Replicas whose majority decides.
+    /// The voters. In a joint configuration, the new ones (`C_new`).
     pub voters: Vec<ReplicaId>,
-    /// The voters being left, while a joint change is under way; their majority is needed too.
+    /// The old voters of a joint configuration (`C_old`), and otherwise empty.
     pub outgoing: Vec<ReplicaId>,
-    /// Replicas that receive the log and decide nothing. A voter that is to become one is among them
-    /// while it is being left.
+    /// Non-voting members, which receive the log. A voter that is being demoted is both here and in `outgoing`.
     pub learners: Vec<ReplicaId>,
-    /// Whether a leader leaves the joint configuration by itself as soon as it is committed. So it is
-    /// with every change that is asked for with [`ConfigurationChange`].
+    /// Whether the leader leaves the joint configuration automatically once it is committed, as for every [`ConfigurationChange`].
     pub auto_leave: bool,
-    /// Those of the members that are witnesses: they hold which entries there are, and not what is in them
-    /// (see the `witness` module). At most half of the voters.
+    /// The members that store no payloads (see the `witness` module). At most half of the voters.
     pub witnesses: Vec<ReplicaId>,
-    /// Beside witnesses, an entry is committed only when two full replicas hold it. With this, one is enough
-    /// while no other keeps up: if that one is lost, so is what it alone held, and the group is stuck.
+    /// With witnesses, an entry normally commits only once two full replicas hold it. If this is set, one is enough while no other
+    /// keeps up. Losing that replica then loses the entries that only it held, and makes the group unavailable.
     pub lone_copy: bool,
 }
 
-/// Why bytes or lists do not make a configuration.
+/// Why a configuration is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ConfigurationError {
     /// The bytes are not an encoded configuration.
@@ -43,8 +39,7 @@ pub enum ConfigurationError {
     NotCanonical,
     /// More than [`MEMBERS_MAX`] members.
     TooMany,
-    /// Witnesses are more than half of the voters, or of those that are none there are fewer than three, or fewer
-    /// than one where a lone copy is accepted.
+    /// Witnesses are more than half of the voters, or there are fewer than three full voters (one if a lone copy is accepted).
     TooManyWitnesses,
 }
 
@@ -86,7 +81,7 @@ impl Configuration {
         members
     }
 
-    /// Whether `replica` decides anything here.
+    /// Whether `replica` is a voter in either half.
     #[must_use]
     pub fn is_voter(&self, replica: ReplicaId) -> bool {
         self.voters.binary_search(&replica).is_ok() || self.outgoing.binary_search(&replica).is_ok()
@@ -104,22 +99,22 @@ impl Configuration {
         self.witnesses.binary_search(&replica).is_ok()
     }
 
-    /// How many full replicas must hold an entry beside a majority, where witnesses vote.
+    /// How many full replicas must hold an entry, in addition to a quorum, if witnesses vote.
     #[must_use]
     pub fn copies_needed(&self) -> usize {
         if self.lone_copy { 1 } else { 2 }
     }
 
-    /// Whether two halves decide together.
+    /// Whether this is a joint configuration (`C_old,new`).
     #[must_use]
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Whether the lists are what they promise to be.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// The first promise that is broken.
+    /// The first rule that is violated.
     pub fn check(&self) -> Result<(), ConfigurationError> {
         let ascending = |list: &[ReplicaId]| list.windows(2).all(|pair| pair[0] < pair[1]);
         if self.voters.is_empty() {
@@ -132,7 +127,7 @@ impl Configuration {
         if !canonical {
             return Err(ConfigurationError::NotCanonical);
         }
-        // Most of those that are being left stay, in one way or another.
+        // Count each member once: most outgoing voters remain as voters or learners.
         let listed = |member: &&ReplicaId| {
             self.voters.binary_search(member).is_ok() || self.learners.binary_search(member).is_ok()
         };
@@ -142,15 +137,15 @@ impl Configuration {
         }
         let enough = [&self.voters, &self.outgoing].into_iter().all(|half| {
             let witnesses = half.iter().filter(|&&voter| self.is_witness(voter)).count();
-            // Who loses one disk must be able to replace it, which takes a commit.
+            // The group must be able to replace a lost disk, which takes a commit.
             let full = if self.lone_copy { 1 } else { self.copies_needed() + 1 };
             witnesses == 0 || 2 * witnesses <= half.len() && half.len() - witnesses >= full
         });
         if enough { Ok(()) } else { Err(ConfigurationError::TooManyWitnesses) }
     }
 
-    /// The bytes that stand for this configuration in the log and on the wire: a version byte, then the fields in
-    /// order (postcard). One without witnesses is of the first version, which had none.
+    /// Encodes the configuration for the log and the wire: a version byte, then the fields in order (postcard). Without witnesses
+    /// and `lone_copy` it uses version 1, which has neither field.
     pub fn encode(&self) -> Vec<u8> {
         let plain = self.witnesses.is_empty() && !self.lone_copy;
         let mut bytes = alloc::vec![if plain { PLAIN } else { WITH_WITNESSES }];
@@ -163,10 +158,10 @@ impl Configuration {
         bytes
     }
 
-    /// The configuration that `bytes` stand for.
+    /// Decodes and validates a configuration.
     ///
     /// # Errors
-    /// Where they stand for none.
+    /// If the bytes are malformed or the configuration is invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self, ConfigurationError> {
         let malformed = |_| ConfigurationError::Malformed;
         let (&version, body) = bytes.split_first().ok_or(ConfigurationError::Malformed)?;
@@ -208,39 +203,36 @@ impl fmt::Debug for Configuration {
     }
 }
 
-/// A configuration and the entry that brought it.
+/// A configuration and the index of its log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConfigurationEntry {
-    /// Where its entry stands in the log.
+    /// The entry's index.
     pub index: Index,
     /// The members from that entry on.
     pub configuration: Configuration,
 }
 
-/// A change of the members. Where it adds or removes one voter it is one step, because any two
-/// majorities of the old and the new configuration share a replica (Raft thesis, section 4.1); where it
-/// changes more of them the group goes through a joint configuration, in which the majorities of both
-/// decide (section 4.3), and which the leader leaves by itself.
+/// A membership change. Adding or removing one voter takes one step, because any majorities of the old and the new configuration
+/// overlap (Raft thesis, section 4.1). A larger change goes through joint consensus (section 4.3), which the leader leaves
+/// automatically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ConfigurationChange {
-    /// Begin sending the log to a new replica.
+    /// Add a non-voting member.
     AddLearner(ReplicaId),
-    /// Begin telling a new witness which entries there are. It votes once it is promoted, like a learner, and is
-    /// a witness for as long as it is a member.
+    /// Add a witness as a learner. It votes once it is promoted, and remains a witness for as long as it is a member.
     AddWitness(ReplicaId),
-    /// Let a learner that has caught up decide.
+    /// Make a learner that has caught up a voter.
     Promote(ReplicaId),
-    /// Take a voter or learner out. A leader that is taken out hands over.
+    /// Remove a voter or learner. A removed leader transfers leadership.
     Remove(ReplicaId),
-    /// Accept that one full replica alone holds what is committed, or do so no more
-    /// ([`Configuration::lone_copy`]).
+    /// Set or clear [`Configuration::lone_copy`].
     AcceptLoneCopy(bool),
-    /// Have exactly these members, in any order. New voters must have caught up as learners. Witnesses stay
-    /// what they are; whoever is new is none.
+    /// Replace the members with these, in any order. New voters must have caught up as learners. Existing witnesses remain
+    /// witnesses, and new members are full replicas.
     SetMembers {
-        /// Those who decide.
+        /// The new voters.
         voters: Vec<ReplicaId>,
-        /// Those who only receive the log.
+        /// The new learners.
         learners: Vec<ReplicaId>,
     },
 }

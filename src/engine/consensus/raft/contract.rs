@@ -1,4 +1,4 @@
-//! What goes into a replica and what comes out. The head of [`raft`](super) has the one rule about it.
+//! The inputs and outputs of a replica. The documentation of [`raft`](super) states the contract for them.
 
 use alloc::boxed::Box;
 use core::fmt;
@@ -10,61 +10,59 @@ use super::{
     types::{HardState, Index, PayloadId, Position, ReadId, ReplicaId, SnapshotId, Term, WriteToken},
 };
 
-/// Something that happened. After each, drain the outputs to `None`; the head of this module has the whole contract.
+/// An event for a replica. After each one, drain the outputs to `None`; see the module's documentation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Input {
     /// Time passed. Due whenever [`Replica::deadline`](super::Replica::deadline) has been reached.
     Tick,
-    /// A message arrived. Anything may be in it: what is not well formed is counted and dropped. Of an
-    /// [`Append`](super::Append), [`configurations`](super::Append::configurations) must have been filled in.
+    /// A message arrived. A malformed one is counted and dropped. For an [`Append`](super::Append), the embedder must have filled
+    /// in [`configurations`](super::Append::configurations).
     Message {
         /// The message.
         message: Message,
-        /// Where its payloads are kept, for a message that has entries or a chunk.
+        /// The handle of its payloads, if it has entries or a chunk.
         payload: Option<PayloadId>,
     },
     /// Append these entries, if this replica leads. Answered by [`Output::Proposed`] or
     /// [`Output::ProposalRefused`] in the same drain.
     Propose(Proposal),
-    /// Change the members, if this replica leads. Answered like a proposal; done when
-    /// [`Status`](super::Status) tells a configuration that is committed and not joint.
+    /// Change the membership, if this replica leads. Answered like a proposal. The change is complete when
+    /// [`Status`](super::Status) shows a committed configuration that is not joint.
     Reconfigure {
         /// The change.
         change: ConfigurationChange,
-        /// The embedder's name for the request.
+        /// The embedder's id for the request.
         payload: PayloadId,
     },
-    /// Ask for an index that a linearizable read may be served at. A replica that follows a leader asks that
-    /// one, and the read is served here. Answered by [`Output::ReadReady`], [`Output::ReadInherited`] or
-    /// [`Output::ReadRefused`], at once or later.
+    /// Request an index at which a linearizable read may be served locally. A follower obtains it from its leader. Answered by
+    /// [`Output::ReadReady`], [`Output::ReadInherited`] or [`Output::ReadRefused`], at once or later.
     Read {
-        /// The embedder's name for the read.
+        /// The embedder's id for the read.
         read: ReadId,
-        /// What the answer may rest on.
+        /// How leadership may be confirmed.
         mode: ReadMode,
     },
-    /// A write is durable, or failed for ever. Never reported for a write that may still happen.
+    /// A write is durable, or has failed permanently. Never report a write that may still happen.
     Persisted {
         /// The write. An unknown or repeated token changes nothing.
         token: WriteToken,
         /// Whether it is on disk.
         result: Result<(), WriteFault>,
     },
-    /// The state machine has applied every entry up to this one. Need not be said of each: a snapshot for others is
-    /// asked for only from one that has applied what the snapshot must hold.
+    /// The state machine has applied every entry up to this one. Reports may skip entries, but a follower builds a snapshot as a
+    /// delegate only if it has reported the index that the snapshot must cover.
     Applied(Index),
-    /// The state machine has applied every entry up to this one, and its effect is durable: the log may forget
-    /// them. Answered by [`Output::Purge`] where anything can go.
+    /// The state machine has durably applied every entry up to this one, so the log may discard them. Answered by [`Output::Purge`]
+    /// if any entry can be discarded.
     Compact {
-        /// The last entry that may go.
+        /// The last entry that may be discarded.
         index: Index,
-        /// Payload bytes that may stay for followers that are behind, so that they need no snapshot. Whoever
-        /// has little room on its disk says zero. More may stay for a follower that answers: a gibibyte while a snapshot is
-        /// built for it, and behind one that is on its way four times its size, or what one window holds. It would need
-        /// another one at once.
+        /// Payload bytes to retain so that lagging followers need no snapshot. Pass zero if disk space is low. More may be retained
+        /// for a responsive follower that would otherwise need a second snapshot at once: a gibibyte while its snapshot is built,
+        /// and during the transfer four times the snapshot's size or one in-flight window.
         keep_bytes: u64,
-        /// Payload bytes that stay at most, whoever needs them: `u64::MAX`, but for one whose disk is about to be full.
-        /// A follower that is being sent a snapshot may then need another one.
+        /// A hard cap on the bytes retained for followers: `u64::MAX` unless the disk is nearly full. A follower that is receiving
+        /// a snapshot may then need another one.
         most_bytes: u64,
     },
     /// A snapshot that [`Output::BuildSnapshot`] asked for is ready, or could not be built.
@@ -72,7 +70,7 @@ pub enum Input {
     /// A chunk that [`Output::StoreChunk`] named is stored; stored chunks need not be durable
     /// until the write that installs the snapshot is.
     ChunkStored {
-        /// The snapshot's place in the log.
+        /// The snapshot's last included entry.
         position: Position,
         /// Every byte before this one is stored.
         next_offset: u64,
@@ -86,56 +84,54 @@ pub enum Input {
         /// The first entry that is missing, or the snapshot's own index.
         index: Index,
     },
-    /// A connection to this replica's node was closed: a hint that it may be dead.
+    /// The connection to the given replica's node was closed: a hint that it may be dead.
     Unreachable(ReplicaId),
-    /// Start an election without waiting, if nobody leads.
+    /// Start an election without waiting for the timeout, unless a leader is known.
     Campaign,
-    /// Hand leadership over to this voter, or to the best one there is, if this replica leads. It takes
-    /// no proposals meanwhile. Answered by [`Output::TransferRefused`] in the same drain, or by
-    /// [`Output::TransferEnded`] within an election time-out and a heartbeat.
+    /// Transfer leadership to this voter, or to the most up-to-date one, if this replica leads. It refuses proposals meanwhile.
+    /// Answered by [`Output::TransferRefused`] in the same drain, or by [`Output::TransferEnded`] within an election timeout plus a
+    /// heartbeat interval.
     TransferLeadership(Option<ReplicaId>),
-    /// The disk has no room (`true`), or has room again. A leader without room hands over, as for
-    /// [`Input::TransferLeadership`], and steps down where nobody takes over; until there is room the replica does not
-    /// stand for election. Writes already asked for stay outstanding until they are done.
+    /// The disk is full (`true`), or has space again. A leader with a full disk transfers leadership, as for
+    /// [`Input::TransferLeadership`], and steps down if that fails. The replica does not campaign until there is space. Writes that
+    /// were already issued stay outstanding until they complete.
     DiskFull(bool),
 }
 
-/// What the index of a linearizable read rests on. Each read may choose anew.
+/// How the leader confirms its leadership for a linearizable read. Each read chooses its own mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum ReadMode {
-    /// A majority confirms, in a round that begins after the read was asked for, that the leader still leads.
-    /// No clock matters.
+    /// ReadIndex: a quorum acknowledges a heartbeat round that began after the read arrived. Assumes nothing about clocks.
     #[default]
     Index,
-    /// The leader's lease: nobody is asked while it lasts. Rests on the bound on clock drift in
-    /// [`LeaseTerms`](super::LeaseTerms); where the leader has none, or no lease yet, the read is confirmed like
-    /// any other.
+    /// A lease read, which needs no messages while the leader's lease lasts. Relies on the clock drift bound in
+    /// [`LeaseTerms`](super::LeaseTerms). Falls back to ReadIndex if leases are off or the leader holds none yet.
     Lease,
 }
 
 /// Entries to append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Proposal {
-    /// How many; at least one.
+    /// The number of entries; at least one.
     pub count: u32,
-    /// Payload bytes of all of them.
+    /// Their total payload bytes.
     pub bytes: u64,
-    /// Where the payloads are kept.
+    /// The handle of their payloads.
     pub payload: PayloadId,
 }
 
 /// A snapshot the embedder built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct BuiltSnapshot {
-    /// The embedder's name for it.
+    /// The embedder's id for the snapshot.
     pub id: SnapshotId,
-    /// The last entry it holds the effect of.
+    /// The last entry that it includes.
     pub index: Index,
     /// Its length in bytes; never zero.
     pub bytes: u64,
 }
 
-/// Something to do.
+/// An action for the embedder to carry out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Output {
     /// Make this durable, after every write emitted before it, then report its token.
@@ -159,7 +155,7 @@ pub enum Output {
     ProposalRefused {
         /// The proposal.
         payload: PayloadId,
-        /// Why.
+        /// The reason.
         reason: Refusal,
     },
     /// The read may be served from any state that includes this index.
@@ -169,58 +165,57 @@ pub enum Output {
         /// The index the state must include.
         index: Index,
     },
-    /// A new leader can serve the read from any state that includes `index`, unless it touches what an entry in
-    /// `limbo` changes: then ask again. Only where the log is the lease ([`LeaseKind::Log`](super::LeaseKind::Log))
-    /// and wall time is bounded.
+    /// A new leader may serve the read from any state that includes `index`, unless it conflicts with an entry in `limbo`, in which
+    /// case retry it. Emitted only if the log is the lease ([`LeaseKind::Log`](super::LeaseKind::Log)) and wall time is bounded.
     ReadInherited {
         /// The read.
         read: ReadId,
         /// The index the state must include.
         index: Index,
-        /// Entries that may be committed, or not.
+        /// Entries that may or may not be committed.
         limbo: Limbo,
     },
-    /// The read cannot be confirmed here: ask again, elsewhere where a leader is named.
+    /// The read cannot be confirmed here. Retry it, at the leader if one is named.
     ReadRefused {
         /// The read.
         read: ReadId,
-        /// Why.
+        /// The reason.
         reason: Refusal,
     },
-    /// Leadership is not handed over: nothing was begun.
+    /// A leadership transfer was refused, and did not start.
     TransferRefused(Refusal),
-    /// Handing leadership over came to an end: what was asked for, or what a leader that was removed does by itself.
+    /// A leadership transfer ended, whether it was requested or the leader started it itself, as after its removal.
     TransferEnded(TransferOutcome),
     /// The role, the term or the known leader changed.
     RoleChanged(RoleReport),
-    /// The members changed: by an appended entry, a truncated one, or a snapshot.
+    /// The configuration changed, through an append, a truncation or a snapshot.
     Members(Configuration),
     /// The log up to this position is no longer needed.
     Purge(Box<SnapshotMeta>),
-    /// Build a snapshot of the state machine at any index from this one on.
+    /// Build a snapshot of the state machine.
     BuildSnapshot {
-        /// The first index that is of use.
+        /// The lowest acceptable snapshot index.
         at_least: Index,
     },
-    /// Store a chunk that arrived. A chunk at offset 0 begins its snapshot anew.
+    /// Store a received chunk. A chunk at offset 0 restarts its snapshot.
     StoreChunk {
         /// The chunk.
         chunk: Box<SnapshotChunk>,
-        /// Where its bytes are kept.
+        /// The handle of its bytes.
         payload: PayloadId,
     },
-    /// The replica stopped for good: a write failed. It can only be recovered from its disk.
+    /// A write failed, and the replica has stopped. It can only be recovered from its disk.
     Faulted(WriteFault),
 }
 
 const _: () = assert!(size_of::<Output>() <= 128, "as small as a message");
 
-/// Entries of which a new leader does not know whether earlier ones have committed them; never empty.
+/// LeaseGuard's limbo region: entries that an earlier leader may have committed without the new leader knowing. Never empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limbo {
-    /// The first of them.
+    /// The first such entry.
     pub first: Index,
-    /// The last.
+    /// The last such entry.
     pub last: Index,
 }
 
@@ -228,14 +223,13 @@ pub struct Limbo {
 #[must_use]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct WritePlan {
-    /// To be reported when all of it is durable.
+    /// Report this token once the whole write is durable.
     pub token: WriteToken,
     /// A new term or vote.
     pub hard_state: Option<Box<HardState>>,
-    /// A received snapshot takes the place of the log up to its position. Entries behind it stay
-    /// only where `truncate_from` leaves them.
+    /// A received snapshot that replaces the log up to its position. Later entries stay unless `truncate_from` removes them.
     pub install: Option<Box<SnapshotMeta>>,
-    /// Entries from this index on are void, before `append` adds others.
+    /// Delete the entries from this index on, before `append`.
     pub truncate_from: Option<Index>,
     /// Entries to add at the end.
     pub append: Option<AppendPlan>,
@@ -256,13 +250,13 @@ pub enum EntrySource {
     /// Payloads the embedder holds. A received message may begin before the range: entries below
     /// `range.first` are already in the log and skipped.
     Payload(PayloadId),
-    /// One entry without payload, which a new leader commits to learn what is committed.
+    /// The no-op entry that a new leader commits to learn the commit index (Raft paper, section 8).
     Empty,
     /// One entry that holds this configuration, encoded by [`Configuration::encode`].
     Configuration(Box<Configuration>),
 }
 
-/// Who this replica is in its group now.
+/// A replica's current role, term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RoleReport {
     /// Its role.
@@ -273,52 +267,51 @@ pub struct RoleReport {
     pub leader: Option<ReplicaId>,
 }
 
-/// A role by name.
+/// A role without its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RoleKind {
     /// Follows a leader or waits for one. Learners are followers that are not voters.
     Follower,
-    /// Asks whether it would win an election.
+    /// Runs a pre-vote.
     PreCandidate,
-    /// Stands for election.
+    /// Runs an election.
     Candidate,
-    /// Leads.
+    /// Leads its term.
     Leader,
     /// Stopped after a failed write.
     Faulted,
 }
 
-/// How handing leadership over ended.
+/// How a leadership transfer ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransferOutcome {
-    /// This replica no longer leads: the one that was chosen, or another, leads a later term or will soon.
+    /// This replica no longer leads. The target, or another voter, leads a later term or soon will.
     SteppedDown,
-    /// Nobody took over in time: this replica leads on, and takes proposals again.
+    /// The target did not take over in time. This replica remains the leader and accepts proposals again.
     TimedOut,
 }
 
 /// Why a request was refused. State is unchanged in every case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// Another replica leads, or none is known to.
+    /// This replica is not the leader. Names the leader, if known.
     NotLeader(Option<ReplicaId>),
-    /// A bound was reached; try again later.
+    /// A limit was reached; try again later.
     Busy(BusyReason),
-    /// This leadership ended before a read was confirmed. Of a proposal that was appended nothing is said: it may still
-    /// be committed.
+    /// Leadership was lost before a read was confirmed. Never reported for an appended proposal, which may still commit.
     LeadershipLost,
-    /// The proposal has no entries, more of them or more bytes than [`Limits`](super::Limits) allows in one message, or one
-    /// entry of more bytes than may be uncommitted.
+    /// The proposal is empty, exceeds the [`Limits`](super::Limits) of one message, or is a single entry larger than the limit on
+    /// uncommitted bytes.
     Malformed,
-    /// The change of members is not possible as asked.
+    /// The membership change is not possible.
     Reconfiguration(ReconfigurationRefusal),
-    /// Leadership cannot be handed over: the one named is no other voter, or no other voter has caught up.
+    /// Leadership cannot be transferred: the target is not another eligible voter, or no other voter has caught up.
     NoSuccessor,
     /// The replica is faulted.
     Faulted,
 }
 
-/// Which bound was reached.
+/// Which limit was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BusyReason {
     /// Too many bytes are appended and not yet committed.
@@ -327,42 +320,39 @@ pub enum BusyReason {
     WritesOutstanding,
     /// Too many reads wait for a round.
     ReadsWaiting,
-    /// Leadership is being handed over: ask again soon, whoever leads then.
+    /// A leadership transfer is in progress. Retry soon, possibly at a new leader.
     LeadershipTransfer,
 }
 
-/// Why members cannot be changed now.
+/// Why a membership change was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReconfigurationRefusal {
     /// An earlier change is not committed yet.
     InProgress,
     /// The leader has not committed an entry of its own term yet (Ongaro's correction of 2015).
     NoCommitInTerm,
-    /// This replica is to vote and has not caught up as a learner.
+    /// The given replica would be a voter but has not caught up.
     NotCaughtUp(ReplicaId),
-    /// The change would add a member that is there, or remove or promote one that is not.
+    /// The change would add an existing member, or remove or promote a missing one.
     NoEffect,
-    /// What is asked for is no configuration.
+    /// The resulting configuration is invalid.
     Invalid(ConfigurationError),
-    /// The group could not decide anything any more: of `voters` voters `needed` make a majority, and
-    /// `answering` were heard of within an election time-out.
+    /// The group would lose its quorum: too few voters have responded within an election timeout.
     LosesQuorum {
-        /// Voters of the configuration asked for, or of the one that would be left.
+        /// The number of voters in the new or the old configuration.
         voters: usize,
-        /// How many of them are needed.
+        /// The size of their quorum.
         needed: usize,
-        /// How many of them answer.
+        /// How many of them are responsive.
         answering: usize,
     },
-    /// The group could not commit anything any more, because too few replicas would hold what is in the entries:
-    /// of `full` voters that are no witnesses `needed` must, and `answering` were heard of within an election
-    /// time-out.
+    /// The group could no longer commit: too few voters that store payloads have responded within an election timeout.
     TooFewCopies {
-        /// Voters that are no witnesses, of the configuration asked for or of the one that would be left.
+        /// The number of voters other than witnesses, in the new or the old configuration.
         full: usize,
-        /// How many of them are needed.
+        /// How many of them must store an entry.
         needed: usize,
-        /// How many of them answer.
+        /// How many of them are responsive.
         answering: usize,
     },
 }
@@ -393,7 +383,7 @@ impl fmt::Display for ReconfigurationRefusal {
 pub enum WriteFault {
     /// The disk reported an error for a write.
     WriteFailed,
-    /// The disk reported an error for a flush. Retrying a flush proves nothing, so nobody does.
+    /// The disk reported an error for a flush. It is never retried, because a later success would prove nothing.
     SyncFailed,
     /// The log is known to be damaged.
     Damaged,

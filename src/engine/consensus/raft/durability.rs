@@ -1,26 +1,26 @@
-//! What is on disk, and what must wait for it.
+//! Asynchronous persistence: the writes in flight, and the messages that wait for them.
 //!
-//! Writes of a replica are totally ordered, so a prefix of them is durable: completions may come in
-//! any order, and count once everything before them is complete. A message whose safety depends on
-//! a write is held here until that write is durable; nothing else ever waits.
+//! Raft requires persistent state to be on stable storage before a reply depends on it (paper, figure 2). Such a message is held
+//! here until its write is durable, and nothing else waits. A replica's writes are totally ordered. Completions may arrive in any
+//! order, and a write is *settled* once it and all earlier writes are complete.
 
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
 use super::{
     contract::{AppendPlan, Output, WriteFault, WritePlan},
     message::{Body, Message},
-    repair::{Lacking, MaybeLacking},
+    repair::{Repair, MaybeRepair},
     replica::Replica,
     role::Role,
     snapshot::SnapshotMeta,
     types::{BootEpoch, HardState, Index, Instant, Now, WriteToken},
 };
 
-/// Writes that are under way, and what waits for them.
+/// The writes in flight, by sequence number, and the messages that wait for them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Durability {
     boot: BootEpoch,
-    /// The latest write asked for.
+    /// The latest write issued.
     issued: u64,
     /// The latest write of a term or vote.
     hard_state: u64,
@@ -33,20 +33,20 @@ pub(super) struct Durability {
     durable: Index,
     /// Messages and the write each waits for.
     held: Vec<(u64, Message)>,
-    /// Entries that were durable once, and cannot be read.
-    lacking: MaybeLacking,
+    /// The repair of entries that were once durable but are now unreadable.
+    repair: MaybeRepair,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Outstanding {
-    /// The last entry it makes durable, where it still stands in the log: an entry overwritten
-    /// while its write is under way is cut off here, so that its completion proves nothing.
+    /// The last entry that this write makes durable. A truncation lowers it, so that the completion of an overwritten entry does
+    /// not count for its replacement.
     reaches: Index,
-    asked: Instant,
+    issued_at: Instant,
     done: bool,
 }
 
-/// Messages that wait for writes, at most.
+/// The maximum number of messages that wait for writes.
 const HELD_MAX: usize = 1024;
 
 /// The parts of a write.
@@ -69,64 +69,61 @@ impl Durability {
             outstanding: VecDeque::new(),
             durable,
             held: Vec::new(),
-            lacking: None,
+            repair: None,
         }
     }
 
-    /// Every entry up to here is durable, and can be read.
+    /// Every entry up to here is durable and readable.
     #[inline]
     pub(super) fn durable(&self) -> Index {
-        if mutant!(LostEntriesAcknowledged) { self.durable } else { self.durable.min(self.whole_to()) }
+        if mutant!(LostEntriesAcknowledged) { self.durable } else { self.durable.min(self.intact_to()) }
     }
 
-    /// Nothing is lost before this entry's end, durable or not.
+    /// The index before the first lost entry, or the maximum if none is lost.
     #[inline]
-    pub(super) fn whole_to(&self) -> Index {
-        let Some(lacking) = &self.lacking else { return Index(u64::MAX) };
+    pub(super) fn intact_to(&self) -> Index {
+        let Some(repair) = &self.repair else { return Index(u64::MAX) };
         core::hint::cold_path();
-        lacking.whole_to()
+        repair.intact_to()
     }
 
-    /// The disk has lost entries.
-    pub(super) fn lack(&mut self, lacking: Lacking) {
-        self.lacking = Some(Box::new(lacking));
+    pub(super) fn begin_repair(&mut self, repair: Repair) {
+        self.repair = Some(Box::new(repair));
     }
 
-    /// What is lost.
-    pub(super) fn lacking(&self) -> Option<&Lacking> {
-        self.lacking.as_deref()
+    pub(super) fn repair(&self) -> Option<&Repair> {
+        self.repair.as_deref()
     }
 
-    /// What is lost.
-    pub(super) fn lacking_mut(&mut self) -> Option<&mut Lacking> {
-        self.lacking.as_deref_mut()
+    pub(super) fn repair_mut(&mut self) -> Option<&mut Repair> {
+        self.repair.as_deref_mut()
     }
 
-    /// Asks for lost entries to be written, which others gave.
-    pub(super) fn ask_for_return(&mut self, now: Instant, first: Index, last: Index) -> WriteToken {
-        let token = self.ask(None, now);
-        self.return_with(token, first, last);
+    /// Issues the write of lost entries that another replica has supplied.
+    pub(super) fn issue_repair(&mut self, now: Instant, first: Index, last: Index) -> WriteToken {
+        let token = self.issue(None, now);
+        self.record_repair_write(token, first, last);
         token
     }
 
-    fn return_with(&mut self, token: WriteToken, first: Index, last: Index) {
-        if let Some(lacking) = &mut self.lacking {
-            lacking.return_with(token.sequence, first, last);
+    fn record_repair_write(&mut self, token: WriteToken, first: Index, last: Index) {
+        if let Some(repair) = &mut self.repair {
+            repair.record_repair_write(token.sequence, first, last);
             if mutant!(RepairCountsBeforeDurable) {
-                lacking.settled(token.sequence);
-                self.lacking.take_if(|lacking| lacking.is_over());
+                repair.settled(token.sequence);
+                self.repair.take_if(|repair| repair.is_complete());
             }
         }
     }
 
-    /// Writes that are under way.
+    /// The number of unsettled writes.
     pub(super) fn outstanding(&self) -> usize {
         self.outstanding.len()
     }
 
-    /// When the oldest write under way was asked for.
+    /// When the oldest unsettled write was issued.
     pub(super) fn oldest(&self) -> Option<Instant> {
-        self.outstanding.front().map(|write| write.asked)
+        self.outstanding.front().map(|write| write.issued_at)
     }
 
     /// Whether a snapshot is being installed: until then the state machine is behind the log.
@@ -134,43 +131,43 @@ impl Durability {
         self.settled < self.install
     }
 
-    /// Whether everything asked for is durable.
+    /// Whether every issued write is durable.
     pub(super) fn is_settled(&self) -> bool {
         self.outstanding.is_empty()
     }
 
-    /// Entries from `from` on are void.
-    pub(super) fn cut(&mut self, from: Index) {
+    /// Accounts for the deletion of the entries from `from` on.
+    pub(super) fn truncate(&mut self, from: Index) {
         let kept = from.previous();
         self.durable = self.durable.min(kept);
         for write in self.outstanding.iter_mut().filter(|_| !mutant!(OverwrittenWriteCountsDurable)) {
             write.reaches = write.reaches.min(kept);
         }
-        if let Some(lacking) = &mut self.lacking {
-            lacking.cut(from);
-            self.lacking.take_if(|lacking| lacking.is_over());
+        if let Some(repair) = &mut self.repair {
+            repair.truncate(from);
+            self.repair.take_if(|repair| repair.is_complete());
         }
     }
 
-    /// Frees what is empty.
+    /// Frees unused capacity.
     pub(super) fn release_buffers(&mut self) {
         self.outstanding.shrink_to_fit();
         self.held.shrink_to_fit();
     }
 
-    /// Drops the messages that wait: their sender stopped.
+    /// Drops the held messages of a replica that has stopped.
     pub(super) fn forget_held(&mut self) {
         self.held.clear();
     }
 
-    /// Counts writes from the latest settled one and forgets when they were asked for.
+    /// Renumbers writes from the latest settled one, and forgets when they were issued.
     #[cfg(feature = "model")]
     pub(super) fn abstract_history(&mut self) {
         let settled = core::mem::take(&mut self.settled);
         self.issued -= settled;
         self.hard_state = self.hard_state.saturating_sub(settled);
         for write in &mut self.outstanding {
-            write.asked = Instant::default();
+            write.issued_at = Instant::default();
         }
         for (waits_for, _) in &mut self.held {
             *waits_for -= settled;
@@ -178,31 +175,31 @@ impl Durability {
     }
 
     #[inline(always)]
-    fn ask(&mut self, reaches: Option<Index>, now: Instant) -> WriteToken {
+    fn issue(&mut self, reaches: Option<Index>, now: Instant) -> WriteToken {
         self.issued += 1;
         self.outstanding.push_back(Outstanding {
             reaches: reaches.unwrap_or(Index::ZERO),
-            asked: now,
+            issued_at: now,
             done: false,
         });
         WriteToken { boot: self.boot, sequence: self.issued }
     }
 
-    /// Whether the token names a write that is under way.
+    /// Whether the token belongs to a write in flight.
     fn awaits(&self, token: WriteToken) -> bool {
         (token.boot == self.boot || mutant!(StaleBootWriteAccepted))
             && token.sequence <= self.issued
             && token.sequence > self.settled
-            && !self.outstanding[self.place(token)].done
+            && !self.outstanding[self.slot(token)].done
     }
 
-    fn place(&self, token: WriteToken) -> usize {
-        usize::try_from(token.sequence - self.settled - 1).expect("bounded by the writes under way")
+    fn slot(&self, token: WriteToken) -> usize {
+        usize::try_from(token.sequence - self.settled - 1).expect("bounded by the writes in flight")
     }
 
-    /// Marks a write that is under way as done, and settles every write before which none is under way.
+    /// Marks a write as done, and settles the completed prefix of the writes.
     fn complete(&mut self, token: WriteToken) {
-        let at = self.place(token);
+        let at = self.slot(token);
         self.outstanding[at].done = true;
         if mutant!(CompletionCoversNextWrite) {
             self.outstanding.iter_mut().skip(at).take(2).for_each(|write| write.done = true);
@@ -212,16 +209,16 @@ impl Durability {
             self.settled += 1;
             self.durable = self.durable.max(reaches);
         }
-        assert!(self.issued - self.settled == self.outstanding.len() as u64, "writes are counted");
-        if let Some(lacking) = &mut self.lacking {
-            lacking.settled(self.settled);
-            self.lacking.take_if(|lacking| lacking.is_over());
+        assert!(self.issued - self.settled == self.outstanding.len() as u64, "each unsettled write is tracked");
+        if let Some(repair) = &mut self.repair {
+            repair.settled(self.settled);
+            self.repair.take_if(|repair| repair.is_complete());
         }
     }
 }
 
 impl Replica {
-    /// Asks for entries to be added, which reach `last`.
+    /// Issues a write that appends entries up to `last`.
     #[inline(never)]
     pub(super) fn write_entries(
         &mut self,
@@ -230,23 +227,23 @@ impl Replica {
         append: AppendPlan,
         last: Index,
     ) {
-        let token = self.durability.ask(Some(last), now.monotonic);
+        let token = self.durability.issue(Some(last), now.monotonic);
         let plan = WritePlan { token, hard_state: None, install: None, truncate_from, append: Some(append) };
         self.outputs.make(|| Output::Write(plan));
     }
 
-    /// Asks for one atomic write, after every write asked for before.
+    /// Issues one atomic write, ordered after all earlier ones.
     pub(super) fn write(&mut self, now: Now, change: Change) {
         let appended = change.append.as_ref().and_then(|append| append.range.last()).map(|last| last.index);
         let installed = change.install.as_ref().map(|install| install.position.index);
-        let token = self.durability.ask(appended.or(installed), now.monotonic);
+        let token = self.durability.issue(appended.or(installed), now.monotonic);
         if change.hard_state.is_some() {
             self.durability.hard_state = token.sequence;
         }
         if let Some(last) = installed {
-            self.owes_purge = false;
+            self.purge_pending = false;
             self.durability.install = token.sequence;
-            self.durability.return_with(token, Index(1), last);
+            self.durability.record_repair_write(token, Index(1), last);
         }
         self.outputs.push_back(Output::Write(WritePlan {
             token,
@@ -257,14 +254,14 @@ impl Replica {
         }));
     }
 
-    /// Emits `message` once every write asked for so far is durable.
+    /// Emits `message` once every write issued so far is durable.
     pub(super) fn send_when_durable(&mut self, message: Message) {
         if self.durability.is_settled() {
             self.outputs.push_back(Output::Send(message));
         } else if self.durability.held.len() < HELD_MAX {
             self.durability.held.push((self.durability.issued, message));
         }
-        // Beyond that it is lost, like any message may be: the disk has not answered for long.
+        // Otherwise the disk has long been stalled, and the message is dropped, as the network might do.
     }
 
     /// Whether this replica would remember its term after a crash.
@@ -273,7 +270,7 @@ impl Replica {
         self.durability.settled >= self.durability.hard_state
     }
 
-    /// A write is durable, or failed for ever.
+    /// Handles the completion or permanent failure of a write.
     pub(super) fn persisted(&mut self, now: Now, token: WriteToken, result: Result<(), WriteFault>) {
         if !self.durability.awaits(token) {
             self.counters.stale_completions += 1;
@@ -295,8 +292,8 @@ impl Replica {
             Role::Candidate(_) => self.count_own_vote(now),
             Role::Leader(_) => {
                 self.advance_commit(now);
-                self.tell_witnesses(now);
-                self.offer_leadership(now);
+                self.replicate_to_witnesses(now);
+                self.maybe_send_timeout_now(now);
             }
             Role::PreCandidate(_) | Role::Faulted(_) => {}
         }
@@ -308,14 +305,14 @@ impl Replica {
         }
         let settled = self.durability.settled;
         let term = self.term();
-        let stands = matches!(self.role, Role::Candidate(_));
+        let is_candidate = matches!(self.role, Role::Candidate(_));
         let outputs = &mut self.outputs;
         self.durability.held.retain(|(waits_for, message)| {
             let due = *waits_for <= settled + u64::from(mutant!(MessageReleasedOneWriteEarly));
-            // A vote or request of an earlier term is of no use to anyone, nor is the request of one who
-            // no longer stands, and whose log may have changed since.
-            let asks = matches!(message.body, Body::RequestVote(_));
-            if due && message.term == term && (stands || !asks) {
+            // Drop messages of an earlier term, and vote requests of a replica that is no longer a candidate, whose log may have
+            // changed since.
+            let is_vote_request = matches!(message.body, Body::RequestVote(_));
+            if due && message.term == term && (is_candidate || !is_vote_request) {
                 outputs.push_back(Output::Send(message.clone()));
             }
             !due

@@ -1,4 +1,8 @@
-//! Elections (Raft paper, sections 5.2 and 5.4.1; pre-vote and stickiness: thesis, section 9.6 and 4.2.3).
+//! Leader election (Raft paper, sections 5.2 and 5.4.1), with pre-vote (thesis, section 9.6) and leader stickiness (section 4.2.3).
+//!
+//! A follower whose election timeout elapses first runs a pre-vote, which changes no term. With a quorum of pre-votes it increments
+//! its term, votes for itself and requests real votes. With a quorum of those it becomes the leader. A voter grants one vote per
+//! term, and only to a candidate whose log is at least as up to date as its own.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -13,25 +17,25 @@ use super::{
 };
 
 impl Replica {
-    /// Something is due.
+    /// Fires the timers that are due.
     pub(super) fn tick(&mut self, now: Now) {
         if self.deadline().is_none_or(|at| now.monotonic < at) {
             return;
         }
         match &self.role {
             Role::Follower(follower) => {
-                let silent = follower.deadline <= now.monotonic;
-                let followed = follower.leader.is_some();
-                self.repeat_question(now);
-                self.fetch_lacking(now);
-                if silent && self.may_campaign() {
+                let timed_out = follower.deadline <= now.monotonic;
+                let had_leader = follower.leader.is_some();
+                self.retry_read_index(now);
+                self.request_repair(now);
+                if timed_out && self.may_campaign() {
                     self.campaign(now);
-                } else if silent && followed {
-                    // Nobody is sent to a leader that is not heard of any more.
+                } else if timed_out && had_leader {
+                    // Forget the silent leader, so that clients are no longer redirected to it.
                     self.await_leader(now);
                 }
             }
-            // A pre-vote or an election that was not decided in time: try again.
+            // The pre-vote or election timed out, as after a split vote: start a new one.
             Role::PreCandidate(_) | Role::Candidate(_) if self.may_campaign() => self.campaign(now),
             Role::PreCandidate(_) | Role::Candidate(_) => self.await_leader(now),
             Role::Leader(_) => self.leader_tick(now),
@@ -39,7 +43,7 @@ impl Replica {
         }
     }
 
-    /// Stands for election where nobody leads: the embedder wants this replica first.
+    /// Campaigns at the embedder's request, unless a leader is known.
     pub(super) fn campaign_if_leaderless(&mut self, now: Now) {
         if let Role::Follower(Follower { leader: None, .. }) = self.role
             && self.may_campaign()
@@ -48,15 +52,15 @@ impl Replica {
         }
     }
 
+    /// Starts a pre-vote, unless a pending write or a lease promise forbids it.
     fn campaign(&mut self, now: Now) {
-        self.leaderless = self.leaderless.saturating_add(1);
-        // While the disk does not answer, an election could not be won; while a snapshot is being
-        // installed, the log is not what it will be.
+        self.leaderless_timeouts = self.leaderless_timeouts.saturating_add(1);
+        // An election cannot be won while the disk is stalled, and a snapshot installation is about to change the log.
         if !self.durability.is_settled() && !mutant!(CampaignWithUnflushedWrites) {
             self.await_leader(now);
             return;
         }
-        // Its own vote would help to elect a leader, too.
+        // A lease promise also forbids voting for oneself.
         if self.wait_for_promise(now) {
             return;
         }
@@ -69,26 +73,26 @@ impl Replica {
         self.record_vote(now, self.settings.id, Vote::Granted);
     }
 
-    /// Stands for election in the next term, maybe because a leader wishes it. That one is asked, too,
-    /// where it does not vote any more: so it hears of the next term.
-    pub(super) fn stand(&mut self, now: Now, called_by: Option<ReplicaId>) {
+    /// Becomes a candidate in the next term and requests votes. In a leadership transfer the old leader gets a request even if it
+    /// is no longer a voter, so that it learns the new term.
+    pub(super) fn start_election(&mut self, now: Now, transferred_by: Option<ReplicaId>) {
         self.become_candidate(now);
-        let reason = called_by.map_or(CampaignReason::LeaderLost, |_| CampaignReason::Transfer);
+        let reason = transferred_by.map_or(CampaignReason::LeaderLost, |_| CampaignReason::Transfer);
         let voters = self.other_voters();
-        let outsider = called_by.filter(|leader| !voters.contains(leader));
-        // A request leaves only when the term, the vote and every entry it boasts of are durable:
-        // after a crash the candidate must still be what it claimed (Leader Completeness).
+        let outsider = transferred_by.filter(|leader| !voters.contains(leader));
+        // Leader Completeness: a request is sent only once the term, the vote and the log that it advertises are durable, so that a
+        // crash cannot make it false.
         for voter in voters.into_iter().chain(outsider) {
-            let ask = self.message(voter, self.request_vote(VoteKind::Vote, self.term(), reason));
+            let request = self.message(voter, self.request_vote(VoteKind::Vote, self.term(), reason));
             if mutant!(RequestVoteBeforeDurable) {
-                self.outputs.push_back(super::Output::Send(ask));
+                self.outputs.push_back(super::Output::Send(request));
             } else {
-                self.send_when_durable(ask);
+                self.send_when_durable(request);
             }
         }
     }
 
-    /// Its own vote counts like any other: once it is durable.
+    /// Counts the candidate's own vote once it is durable, like any other vote.
     pub(super) fn count_own_vote(&mut self, now: Now) {
         if self.durability.is_settled() {
             self.record_vote(now, self.settings.id, Vote::Granted);
@@ -105,51 +109,52 @@ impl Replica {
         members.filter(|&id| id != self.settings.id && configuration.is_voter(id)).collect()
     }
 
-    /// Another replica asks for a vote. Terms are not compared before: a pre-vote must not change
-    /// ours, and one who disturbs a group with a living leader must not either.
-    pub(super) fn on_request_vote(&mut self, now: Now, from: ReplicaId, ask: RequestVote) {
-        // Whoever asks has not heard of the leader, or knows of another one: no time to hibernate.
+    /// Handles RequestVote. It bypasses the usual term rule, because neither a pre-vote nor a disruptive candidate in a group with
+    /// a live leader may raise this replica's term.
+    pub(super) fn on_request_vote(&mut self, now: Now, from: ReplicaId, request: RequestVote) {
+        // The candidate has lost contact with the leader or knows of another one, so the group must not hibernate.
         self.wake(now);
-        self.doubt_silence(now);
-        let called = ask.reason == CampaignReason::Transfer && !mutant!(StickinessBlocksTransfer);
-        let given_up = self.leads_no_more(from, &ask);
-        let bound = self.is_bound_against(now, &ask) && !given_up;
-        if bound || self.is_content(now) && !called && !mutant!(NoLeaderStickiness) && !given_up {
-            // Told all the same, so that a later term of ours is learnt.
-            self.answer_vote(from, &ask, Vote::Refused);
+        self.probe_hibernating_leader(now);
+        let is_transfer = request.reason == CampaignReason::Transfer && !mutant!(StickinessBlocksTransfer);
+        let stepped_down = self.leader_is_campaigning(from, &request);
+        let promised = self.promise_forbids_vote(now, &request) && !stepped_down;
+        if promised || self.has_live_leader(now) && !is_transfer && !mutant!(NoLeaderStickiness) && !stepped_down {
+            // Reply anyway, so that a candidate with a stale term learns the current one.
+            self.send_vote_reply(from, &request, Vote::Refused);
             return;
         }
-        if (ask.ballot == VoteKind::Vote || mutant!(PreVoteRaisesTerm)) && ask.campaign_term > self.term() {
-            self.adopt_term(now, ask.campaign_term);
+        if (request.ballot == VoteKind::Vote || mutant!(PreVoteRaisesTerm)) && request.campaign_term > self.term() {
+            self.adopt_term(now, request.campaign_term);
         }
-        if mutant!(PreVoteResetsElectionTimer) && ask.ballot == VoteKind::PreVote {
+        if mutant!(PreVoteResetsElectionTimer) && request.ballot == VoteKind::PreVote {
             self.await_leader(now);
         }
-        let vote = self.vote_for(now, from, &ask);
-        if vote == Vote::Granted && ask.ballot == VoteKind::Vote {
-            self.grant(now, from);
+        let vote = self.decide_vote(now, from, &request);
+        if vote == Vote::Granted && request.ballot == VoteKind::Vote {
+            self.grant_vote(now, from);
         }
-        self.answer_vote(from, &ask, vote);
+        self.send_vote_reply(from, &request, vote);
     }
 
-    /// Whether this replica has a leader and no reason to doubt it (thesis, section 4.2.3).
-    fn is_content(&self, now: Now) -> bool {
+    /// Leader stickiness: whether this replica leads, or has heard from a leader within the minimum election timeout (thesis,
+    /// section 4.2.3).
+    fn has_live_leader(&self, now: Now) -> bool {
         match &self.role {
             Role::Leader(_) => true,
             Role::Follower(Follower { leader: Some(following), .. }) => {
                 !following.unreachable
-                    && now.monotonic.since(following.heard)
+                    && now.monotonic.since(following.last_heard)
                         < self.settings.timing.election + following.silence
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Faulted(_) => false,
         }
     }
 
-    /// Whether the leader itself wants to be elected to a later term: there is none to be loyal to.
-    fn leads_no_more(&self, from: ReplicaId, ask: &RequestVote) -> bool {
+    /// Whether the request comes from this follower's own leader, for a later term. That leader has evidently stepped down.
+    fn leader_is_campaigning(&self, from: ReplicaId, request: &RequestVote) -> bool {
         match &self.role {
             Role::Follower(Follower { leader: Some(following), .. }) => {
-                following.leader == from && ask.campaign_term > self.term()
+                following.leader == from && request.campaign_term > self.term()
             }
             Role::Follower(_)
             | Role::PreCandidate(_)
@@ -159,48 +164,48 @@ impl Replica {
         }
     }
 
-    fn vote_for(&mut self, now: Now, from: ReplicaId, ask: &RequestVote) -> Vote {
-        let free = match ask.ballot {
-            // Its word would not be followed by a vote while its disk does not answer; encouraged again
-            // and again, a candidate that cannot win would disturb the one that can.
+    fn decide_vote(&mut self, now: Now, from: ReplicaId, request: &RequestVote) -> Vote {
+        let can_vote = match request.ballot {
+            // A voter with a stalled disk could not follow up with a real vote. Its pre-votes would keep encouraging a candidate
+            // that cannot win, which disrupts the one that can.
             VoteKind::PreVote => {
-                ask.campaign_term > self.term()
+                request.campaign_term > self.term()
                     && (!self.is_stalled(now) || mutant!(StalledVoterGrantsPreVote))
             }
             VoteKind::Vote => {
-                let kept = |vote| vote == from || mutant!(VoteTwiceInTerm);
-                ask.campaign_term == self.term() && self.hard_state.vote.is_none_or(kept)
+                let is_same_candidate = |vote| vote == from || mutant!(VoteTwiceInTerm);
+                request.campaign_term == self.term() && self.hard_state.vote.is_none_or(is_same_candidate)
             }
         };
-        // Leader Completeness: a candidate that lacks a committed entry finds no majority.
-        let holds_enough = ask.last.is_up_to_date_with(self.log.last());
-        self.called_upon |= !holds_enough && !self.configuration().is_voter(self.settings.id);
-        let granted = (!self.damaged || mutant!(DamagedReplicaVotes)) && free && holds_enough;
+        // The election restriction (paper, section 5.4.1): a candidate that lacks a committed entry cannot get a quorum.
+        let is_up_to_date = request.last.is_up_to_date_with(self.log.last());
+        self.needed_as_candidate |= !is_up_to_date && !self.configuration().is_voter(self.settings.id);
+        let granted = (!self.damaged || mutant!(DamagedReplicaVotes)) && can_vote && is_up_to_date;
         if granted { Vote::Granted } else { Vote::Refused }
     }
 
-    fn grant(&mut self, now: Now, to: ReplicaId) {
+    fn grant_vote(&mut self, now: Now, to: ReplicaId) {
         if self.hard_state.vote.is_none() {
             self.hard_state = HardState { vote: Some(to), ..self.hard_state };
             let hard_state = Some(self.hard_state).filter(|_| !mutant!(VoteNotPersisted));
             self.write(now, Change { hard_state, ..Change::default() });
         }
-        // One who has voted waits for the outcome before standing itself.
+        // Granting a vote resets the election timer.
         self.await_leader(now);
     }
 
-    fn answer_vote(&mut self, to: ReplicaId, ask: &RequestVote, vote: Vote) {
+    fn send_vote_reply(&mut self, to: ReplicaId, request: &RequestVote, vote: Vote) {
         let granted = vote == Vote::Granted;
-        let reply = RequestVoteReply { ballot: ask.ballot, campaign_term: ask.campaign_term, granted };
+        let reply = RequestVoteReply { ballot: request.ballot, campaign_term: request.campaign_term, granted };
         let message = self.message(to, Body::RequestVoteReply(reply));
-        match ask.ballot {
-            // Election Safety: a vote that could be forgotten is not given.
+        match request.ballot {
+            // Election Safety: a vote is sent only once it is durable.
             VoteKind::Vote if !mutant!(VoteSentBeforeDurable) => self.send_when_durable(message),
             VoteKind::Vote | VoteKind::PreVote => self.outputs.push_back(super::Output::Send(message)),
         }
     }
 
-    /// A voter answered.
+    /// Counts a reply, if it belongs to the current campaign.
     pub(super) fn on_request_vote_reply(&mut self, now: Now, from: ReplicaId, reply: RequestVoteReply) {
         let campaign_term = match (&self.role, reply.ballot) {
             (Role::PreCandidate(_), VoteKind::PreVote) => self.term().next(),
@@ -214,32 +219,33 @@ impl Replica {
                 VoteKind::PreVote | VoteKind::Vote,
             ) => return,
         };
-        // Who has no vote may have been asked all the same: see `stand`.
+        // A non-voter may have been sent a request too: see `start_election`.
         if reply.campaign_term != campaign_term || !self.configuration().is_voter(from) {
             return;
         }
         if !self.term_is_durable() {
-            // Nobody was asked yet: a candidacy that could be forgotten must not be won.
+            // No request has been sent yet, so the reply is bogus. A term that a crash could erase must not be won.
             self.counters.hostile += 1;
             return;
         }
         self.record_vote(now, from, if reply.granted { Vote::Granted } else { Vote::Refused });
     }
 
+    /// Counts a vote. With a quorum, a pre-candidate becomes a candidate, and a candidate becomes the leader.
     fn record_vote(&mut self, now: Now, voter: ReplicaId, vote: Vote) {
         let (Role::PreCandidate(candidate) | Role::Candidate(candidate)) = &mut self.role else {
-            unreachable!("votes are recorded only while one stands");
+            unreachable!("votes are recorded only during a campaign");
         };
         candidate.record(voter, vote);
-        match (self.outcome(), &self.role) {
-            (Election::Won, Role::PreCandidate(_)) => self.stand(now, None),
+        match (self.tally(), &self.role) {
+            (Election::Won, Role::PreCandidate(_)) => self.start_election(now, None),
             (Election::Won, _) => self.lead(now),
             (Election::Lost, _) => self.retry_later(now),
             (Election::Open, _) => {}
         }
     }
 
-    fn outcome(&self) -> Election {
+    fn tally(&self) -> Election {
         let (Role::PreCandidate(candidate) | Role::Candidate(candidate)) = &self.role else {
             return Election::Open;
         };
@@ -250,34 +256,34 @@ impl Replica {
         quorum::election(self.configuration(), |voter| candidate.vote_of(voter))
     }
 
-    /// Lost: somebody else leads, will win, or does not know yet that the leader is gone.
+    /// Backs off after a lost election: another replica leads or will win, or the voters have not yet noticed that the leader is gone.
     fn retry_later(&mut self, now: Now) {
         let election = self.settings.timing.election;
         let deadline = now.monotonic + self.draw_duration(election / 4, election / 4) + self.election_delay();
         self.role = Role::Follower(Follower { leader: None, deadline });
     }
 
-    /// The connection to a replica's node was closed. Where that replica led, stand for election
-    /// soon, one voter after the other, so that the first has won before the second asks.
-    pub(super) fn unreachable_hint(&mut self, now: Now, replica: ReplicaId) {
+    /// Handles a closed connection to a replica's node. If that replica is the leader, its followers campaign early, staggered by
+    /// rank so that the first has won before the second starts.
+    pub(super) fn on_unreachable(&mut self, now: Now, replica: ReplicaId) {
         self.wake(now);
         self.follower_unreachable(now, replica);
-        let rank = self.rank_behind(replica);
+        let rank = self.rank_after(replica);
         let step = self.settings.timing.election / 16;
         let wait = self.draw_duration(step * rank, step / 2 + Duration::from_nanos(1));
         let election_delay = self.election_delay();
-        // No hint shortens a promise: the leader may be well, and serve reads.
-        self.bound = self.bound.filter(|_| !mutant!(DisconnectEndsLeasePromise));
-        let free = self.bound_until(now).unwrap_or(now.monotonic);
+        // A hint never shortens a lease promise: the leader may be alive and serving reads.
+        self.given_promise = self.given_promise.filter(|_| !mutant!(DisconnectEndsLeasePromise));
+        let earliest = self.bound_until(now).unwrap_or(now.monotonic);
         let Role::Follower(Follower { leader: Some(following), deadline }) = &mut self.role else { return };
         if following.leader == replica && !mutant!(LeaderDisconnectIgnored) {
             following.unreachable = true;
-            *deadline = (*deadline).min(free + wait + election_delay);
+            *deadline = (*deadline).min(earliest + wait + election_delay);
         }
     }
 
-    /// How many voters stand between `leader` and this replica, around the ring of ids.
-    fn rank_behind(&self, leader: ReplicaId) -> u32 {
+    /// The number of voters between `leader` and this replica, in the ring of sorted ids.
+    fn rank_after(&self, leader: ReplicaId) -> u32 {
         let voters = &self.configuration().voters;
         let place = |id| voters.partition_point(|&voter| voter < id);
         let steps = (place(self.settings.id) + voters.len()).saturating_sub(place(leader) + 1);

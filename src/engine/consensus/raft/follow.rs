@@ -1,4 +1,7 @@
-//! A follower's side of replication (Raft paper, section 5.3).
+//! The follower's side of log replication (Raft paper, section 5.3, and the AppendEntries receiver in figure 2).
+//!
+//! A follower rejects an append unless its log contains the preceding entry. Otherwise it deletes any conflicting suffix, appends
+//! the new entries and advances its commit index. It acknowledges entries only once they are durable.
 
 use super::{
     configuration::ConfigurationEntry,
@@ -12,7 +15,7 @@ use super::{
 };
 
 impl Replica {
-    /// What this follower knows of its leader.
+    /// This follower's state about its leader, which it must have.
     pub(super) fn following_mut(&mut self) -> &mut Following {
         match &mut self.role {
             Role::Follower(Follower { leader: Some(following), .. }) => following,
@@ -26,22 +29,22 @@ impl Replica {
         }
     }
 
-    /// The leader extends the log.
+    /// Handles AppendEntries from the current leader.
     #[inline(never)]
     pub(super) fn on_append(&mut self, now: Now, append: &Append, payload: Option<PayloadId>) {
         let round = self.confirmable(append.round);
         let following = self.following_mut();
         following.round = following.round.max(round);
         if self.durability.is_installing() {
-            // What stands for the log's beginning is not there yet; the leader sends again what is lost.
+            // The snapshot at the log's start is not installed yet. The leader resends what is dropped here.
             return;
         }
         if append.without_payloads != self.settings.witness {
-            // Who has a state machine needs the payloads.
+            // A full replica needs the payloads, and a witness takes none.
             self.counters.hostile += 1;
             return;
         }
-        let Some(matching) = self.matching(append) else {
+        let Some(matching) = self.matching_prefix(append) else {
             self.reject(append.prev);
             return;
         };
@@ -52,12 +55,12 @@ impl Replica {
         let last = append.entries.last().unwrap_or(append.prev).index;
         if matching < last {
             if matching < self.commit.max(self.verified()) {
-                // State Machine Safety: what is committed is never overwritten, whoever asks; and no
-                // leader takes back what it sent in its own term.
+                // State Machine Safety: no message may overwrite a committed entry. Nor does a leader ever contradict entries that
+                // it has sent in its term.
                 self.counters.hostile += 1;
                 return;
             }
-            if !self.continues(append, matching) {
+            if !self.terms_continue(append, matching) {
                 self.counters.hostile += 1;
                 return;
             }
@@ -70,32 +73,32 @@ impl Replica {
         }
         let verified = if mutant!(StaleAppendTruncatesLog) { last } else { last.max(self.verified()) };
         self.following_mut().verified = Some(verified);
-        // Not our own last index: what lies behind the verified part may differ from the leader's.
+        // Cap at the verified prefix and not at the last index: later entries may differ from the leader's.
         self.learn_commit(append.commit.min(if mutant!(FollowerCommitsUnverified) {
             self.log.last().index
         } else {
             verified
         }));
-        self.answer_append(last);
+        self.reply_to_append(last);
     }
 
-    /// The last index up to which the log equals the message; none where it does not connect.
-    fn matching(&self, append: &Append) -> Option<Index> {
+    /// The consistency check. Returns the last index up to which the log matches the append, or `None` if it does not contain `prev`.
+    fn matching_prefix(&self, append: &Append) -> Option<Index> {
         if append.prev == self.log.last() {
             return Some(append.prev.index);
         }
-        let blind = mutant!(AppendSkipsPrevTermCheck) && append.prev.index <= self.log.last().index;
-        let mut matching = if self.log.holds(append.prev) || blind {
+        let skips_check = mutant!(AppendSkipsPrevTermCheck) && append.prev.index <= self.log.last().index;
+        let mut matching = if self.log.holds(append.prev) || skips_check {
             append.prev.index
         } else if append.prev.index < self.commit {
-            // Committed entries equal every leader's, also those that are purged.
+            // Committed entries match every leader's log, even if they are purged here.
             self.commit
         } else {
             return None;
         };
         let Some(last) = append.entries.last() else { return Some(matching.max(append.prev.index)) };
         for &run in append.entries.runs.as_slice() {
-            // Entries of a run that both logs hold with one term are equal (Log Matching): compare ends first.
+            // Log Matching: if the run's last entry matches, so do all before it.
             if self.log.holds(run) {
                 matching = matching.max(run.index);
                 continue;
@@ -111,11 +114,12 @@ impl Replica {
         Some(matching.min(last.index))
     }
 
-    /// Whether the entries behind `matching` may follow it: terms never fall along a log.
-    fn continues(&self, append: &Append, matching: Index) -> bool {
+    /// Whether the entries after `matching` may follow it: terms never decrease along a log.
+    fn terms_continue(&self, append: &Append, matching: Index) -> bool {
         self.log.term_at(matching) <= append.entries.runs.term_at(matching.next())
     }
 
+    /// Deletes any conflicting entries after `matching`, and appends the new ones.
     #[inline(always)]
     fn extend(&mut self, now: Now, append: &Append, matching: Index, payload: PayloadId) {
         let first = matching.next();
@@ -123,10 +127,10 @@ impl Replica {
         if truncate_from.is_some() {
             self.truncate(first);
         }
-        let range = if first == append.entries.first { append.entries } else { part(&append.entries, first) };
+        let range = if first == append.entries.first { append.entries } else { suffix(&append.entries, first) };
         self.log.append(&range);
         let last = self.log.last().index;
-        self.note_age(now, last, append.created);
+        self.record_age(now, last, append.created);
         let appended = append
             .configurations
             .iter()
@@ -138,16 +142,16 @@ impl Replica {
         self.write_entries(now, truncate_from, AppendPlan { range, source }, last);
     }
 
-    /// Voids the entries from `from` on, which are not committed.
+    /// Deletes the entries from `from` on, which must be uncommitted.
     pub(super) fn truncate(&mut self, from: Index) {
         assert!(from > self.commit, "State Machine Safety: committed entries are never truncated");
         self.log.truncate_from(from);
         self.forget_ages(from);
         if !mutant!(TruncationKeepsDurableIndex) {
-            self.durability.cut(from);
+            self.durability.truncate(from);
         }
         if self.configuration_index() >= from && !mutant!(TruncatedConfigKept) {
-            // A configuration lives and dies with its entry.
+            // Truncating a configuration entry reverts to the previous configuration (thesis, section 4.1).
             self.configurations.retain(|entry| entry.index < from);
             self.outputs.push_back(Output::Members(self.configuration().clone()));
         }
@@ -160,6 +164,7 @@ impl Replica {
         self.configurations.push(entry);
     }
 
+    /// The last index known to match the current leader's log, or zero.
     pub(super) fn verified(&self) -> Index {
         match &self.role {
             Role::Follower(Follower { leader: Some(following), .. }) => {
@@ -173,12 +178,12 @@ impl Replica {
         }
     }
 
-    /// Everything up to `index` is committed.
+    /// Raises a follower's commit index to `index`.
     #[inline(always)]
     pub(super) fn learn_commit(&mut self, index: Index) {
-        assert!(index <= self.log.last().index, "only what is held can be committed here");
-        // What is lost here may come back as part of a state, and no state is taken that is behind the commit.
-        let index = index.min(self.durability.whole_to());
+        assert!(index <= self.log.last().index, "the commit index is within the log");
+        // Stop before the first lost entry. It may have to be repaired by a snapshot, and one at or below the commit index is ignored.
+        let index = index.min(self.durability.intact_to());
         if index > self.commit {
             self.commit = index;
             self.announce_commit();
@@ -196,9 +201,8 @@ impl Replica {
         }
     }
 
-    /// Lets the embedder apply what is committed and durable here. What others hold durably may be
-    /// committed before our own write is done; applied then, a crash could leave a state machine
-    /// that is ahead of its log.
+    /// Lets the embedder apply the entries that are committed and locally durable. A quorum of others may commit an entry before
+    /// the local write completes. If it were applied then, a crash could leave the state machine ahead of the log.
     #[inline(always)]
     pub(super) fn announce_commit(&mut self) {
         let ready = if mutant!(ApplyBeforeLocallyDurable) {
@@ -206,24 +210,23 @@ impl Replica {
         } else {
             self.commit.min(self.durability.durable())
         };
-        // What follows an installed snapshot is applied to its state, which is not there before.
+        // Entries after a snapshot can be applied only once the snapshot is installed.
         if ready > self.announced && (mutant!(ApplyDuringSnapshotInstall) || !self.durability.is_installing())
         {
             self.announced = ready;
             if self.settings.witness {
-                self.forget_as_witness();
+                self.compact_as_witness();
             } else {
                 self.outputs.make(|| Output::Commit(ready));
             }
         }
     }
 
-    /// Answers an append that reached `last`: now, where all of it is durable; else the
-    /// acknowledgement follows when it is.
-    fn answer_append(&mut self, last: Index) {
-        let is_known =
+    /// Acknowledges an append that ends at `last` if all of it is durable. Otherwise `acknowledge` does so when the write completes.
+    fn reply_to_append(&mut self, last: Index) {
+        let already_acknowledged =
             mutant!(DuplicateAppendNotAcked) && self.acknowledgeable() <= self.following_mut().acknowledged;
-        if self.acknowledgeable() >= last && !is_known {
+        if self.acknowledgeable() >= last && !already_acknowledged {
             self.send_acknowledgement();
         }
     }
@@ -238,8 +241,8 @@ impl Replica {
         }
     }
 
-    /// Leader Completeness: only what is both equal to the leader's log and durable here counts
-    /// towards a majority.
+    /// The highest index to acknowledge. Leader Completeness: only entries that match the leader's log and are durable may count
+    /// towards a quorum.
     fn acknowledgeable(&self) -> Index {
         let verified =
             if mutant!(AckIncludesUnverifiedSuffix) { self.log.last().index } else { self.verified() };
@@ -254,7 +257,7 @@ impl Replica {
         let following = self.following_mut();
         following.acknowledged = following.acknowledged.max(reached);
         let (leader, round) = (following.leader, following.round);
-        self.send_in_term(
+        self.send_when_term_durable(
             leader,
             Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(reached), round }),
         );
@@ -265,10 +268,10 @@ impl Replica {
         let following = self.following_mut();
         let (leader, round) = (following.leader, following.round);
         let outcome = AppendOutcome::Rejected { prev: prev.index, hint };
-        self.send_in_term(leader, Body::AppendReply(AppendReply { outcome, round }));
+        self.send_when_term_durable(leader, Body::AppendReply(AppendReply { outcome, round }));
     }
 
-    /// The leader is alive, and wants to know whether it still leads.
+    /// Handles a heartbeat: gives the requested lease promise, advances the commit index, and confirms the round.
     pub(super) fn on_heartbeat(&mut self, now: Now, heartbeat: Heartbeat) {
         let round = self.confirmable(heartbeat.round);
         let promise = heartbeat.promise.filter(|_| round == heartbeat.round);
@@ -284,29 +287,28 @@ impl Replica {
             self.learn_commit(heartbeat.commit.min(verified));
         }
         if !heartbeat.silence.is_zero() && verified == Some(self.log.last().index) {
-            self.expect_silence(heartbeat.silence);
+            self.hibernate_as_follower(heartbeat.silence);
         }
         let reply = HeartbeatReply { round, verified, promised: promise.is_some() };
-        self.send_in_term(leader, Body::HeartbeatReply(reply));
+        self.send_when_term_durable(leader, Body::HeartbeatReply(reply));
     }
 
-    /// The round that an answer confirms. One whose disk may have forgotten a vote cannot say who leads, and confirms none.
+    /// The round that a reply may confirm. A damaged replica may have forgotten a vote, so it cannot vouch for a leader and confirms none.
     fn confirmable(&self, round: Round) -> Round {
         if self.damaged && !mutant!(DamagedReplicaConfirmsLeader) { Round(0) } else { round }
     }
 
-    /// Tells one who leads an earlier term of ours.
-    pub(super) fn answer_stale_leader(&mut self, from: ReplicaId) {
-        self.send_in_term(
+    /// Tells the leader of an earlier term the current term, so that it steps down.
+    pub(super) fn notify_stale_leader(&mut self, from: ReplicaId) {
+        self.send_when_term_durable(
             from,
             Body::HeartbeatReply(HeartbeatReply { round: Round(0), verified: None, promised: false }),
         );
     }
 
-    /// An answer in a term that may not be durable yet waits for it: whoever heard of the term
-    /// from us must be able to rely on it after our crash.
+    /// Sends a message once the hard state is durable: the recipient must be able to rely on its term even if this replica crashes.
     #[inline(always)]
-    pub(super) fn send_in_term(&mut self, to: ReplicaId, body: Body) {
+    pub(super) fn send_when_term_durable(&mut self, to: ReplicaId, body: Body) {
         let message = self.message(to, body);
         if self.term_is_durable() || mutant!(ReplyBeforeTermDurable) {
             self.outputs.make(|| Output::Send(message));
@@ -317,11 +319,11 @@ impl Replica {
 }
 
 /// The entries of a range from `first` on.
-fn part(entries: &EntryRange, first: Index) -> EntryRange {
+fn suffix(entries: &EntryRange, first: Index) -> EntryRange {
     let mut runs = TermRuns::default();
     for &run in entries.runs.as_slice().iter().filter(|run| run.index >= first) {
         let pushed = runs.push(run);
-        assert!(pushed, "a part of a list is not longer than the list");
+        assert!(pushed, "a suffix has no more runs than its range");
     }
     let share = entries.bytes / entries.count() + 1;
     let range = EntryRange { first, bytes: 0, runs };

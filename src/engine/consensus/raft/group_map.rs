@@ -1,11 +1,11 @@
-//! Something for each of a node's groups. Every message and every entry asks several such maps.
+//! A sorted map keyed by group id. Every message and every entry causes several lookups in such maps.
 
 use alloc::vec::Vec;
 use core::ops::Index;
 
 use super::GroupId;
 
-/// An ordered map for keys that seldom change. Where groups are numbered without gaps, one is found without a search.
+/// An ordered map for keys that seldom change. A lookup needs no search if the group ids are consecutive.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[doc(hidden)]
 pub struct GroupMap<V> {
@@ -19,9 +19,9 @@ impl<V> Default for GroupMap<V> {
     }
 }
 
-/// Where a group is, or where it would have to stand.
+/// The position of a group, or its insertion point.
 #[inline]
-fn place(groups: &[GroupId], group: GroupId) -> Result<usize, usize> {
+fn search(groups: &[GroupId], group: GroupId) -> Result<usize, usize> {
     let guess = groups.first().map_or(0, |first| group.0.wrapping_sub(first.0)) as usize;
     if groups.get(guess) == Some(&group) { Ok(guess) } else { groups.binary_search(&group) }
 }
@@ -40,19 +40,19 @@ impl<V> GroupMap<V> {
     }
 
     pub fn contains_key(&self, group: &GroupId) -> bool {
-        place(&self.groups, *group).is_ok()
+        search(&self.groups, *group).is_ok()
     }
 
     pub fn get(&self, group: &GroupId) -> Option<&V> {
-        self.values.get(place(&self.groups, *group).ok()?)
+        self.values.get(search(&self.groups, *group).ok()?)
     }
 
     pub fn get_mut(&mut self, group: &GroupId) -> Option<&mut V> {
-        self.values.get_mut(place(&self.groups, *group).ok()?)
+        self.values.get_mut(search(&self.groups, *group).ok()?)
     }
 
     pub fn get_or_insert_with(&mut self, group: GroupId, new: impl FnOnce() -> V) -> &mut V {
-        let at = place(&self.groups, group).unwrap_or_else(|at| {
+        let at = search(&self.groups, group).unwrap_or_else(|at| {
             self.values.insert(at, new());
             self.groups.insert(at, group);
             at
@@ -61,7 +61,7 @@ impl<V> GroupMap<V> {
     }
 
     pub fn insert(&mut self, group: GroupId, value: V) {
-        match place(&self.groups, group) {
+        match search(&self.groups, group) {
             Ok(at) => self.values[at] = value,
             Err(at) => {
                 self.values.insert(at, value);
@@ -71,7 +71,7 @@ impl<V> GroupMap<V> {
     }
 
     pub fn remove(&mut self, group: &GroupId) -> Option<V> {
-        let at = place(&self.groups, *group).ok()?;
+        let at = search(&self.groups, *group).ok()?;
         self.groups.remove(at);
         Some(self.values.remove(at))
     }
@@ -97,7 +97,7 @@ impl<V> Index<&GroupId> for GroupMap<V> {
     type Output = V;
 
     fn index(&self, group: &GroupId) -> &V {
-        self.get(group).expect("the group is there")
+        self.get(group).expect("the group is in the map")
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_an_ordered_map_with_and_without_gaps() {
+    fn behaves_like_an_ordered_map_with_and_without_gaps() {
         let (mut map, mut twin) = (GroupMap::default(), BTreeMap::new());
         for step in 0_u32..5000 {
             let drawn = xxhash_rust::xxh3::xxh3_64(&step.to_le_bytes());

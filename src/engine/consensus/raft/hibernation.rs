@@ -1,15 +1,13 @@
-//! Hibernating groups.
+//! Hibernation: idle groups send heartbeats rarely, like TiKV's hibernated regions and CockroachDB's quiesced ranges.
 //!
-//! A node may hold thousands of groups of which few do anything. A leader whose group has had nothing to
-//! do for an election time-out, and whose followers hold all there is or are voters that are gone, is heard of rarely
-//! from then on ([`Timing::hibernation`](super::Timing::hibernation)). Each of its heartbeats says how long the silence
-//! after it will be, and followers wait for that much longer before they stand for election. Whatever happens wakes the
-//! leader.
+//! A node may hold thousands of groups, most of them idle. A leader hibernates once its group has been idle for an election timeout
+//! and every follower is fully caught up or is an unresponsive voter ([`Timing::hibernation`](super::Timing::hibernation)). Each of
+//! its heartbeats then announces the *silence* until the next, and followers extend their election timeout by that much. Any
+//! activity wakes the leader.
 //!
-//! A leader that dies while its group hibernates would be missed late. So whoever embeds a replica and lets it rest must say when
-//! another node is not heard of any more, by [`Input::Unreachable`](super::Input::Unreachable);
-//! [`multiraft`](crate::multiraft) does, with one heartbeat between two nodes for all groups. The next heartbeat
-//! is what remains where that fails: a leader that stopped alone, on a node that lives.
+//! The failure of a hibernating leader would be detected late. So an embedder that enables hibernation must report silent nodes
+//! with [`Input::Unreachable`](super::Input::Unreachable). [`multiraft`](crate::multiraft) does, with one heartbeat between two
+//! nodes for all groups. The group's own rare heartbeat covers the remaining case: a leader that has stopped on a live node.
 
 use core::time::Duration;
 
@@ -24,16 +22,16 @@ use super::{
 };
 
 impl Replica {
-    /// Whether nothing is heard of this replica, or of its leader, for a while, because there is nothing to say.
+    /// Whether this replica is a hibernating leader, or follows one.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
-        self.silent_leader().is_some()
+        self.hibernating_leader().is_some()
     }
 
-    /// The leader that is silent, because there is nothing to say: this replica or another one.
-    pub(crate) fn silent_leader(&self) -> Option<ReplicaId> {
+    /// The leader, which may be this replica, if the group hibernates.
+    pub(crate) fn hibernating_leader(&self) -> Option<ReplicaId> {
         match &self.role {
-            Role::Leader(leader) => matches!(leader.pace, Pace::Rest { .. }).then_some(self.settings.id),
+            Role::Leader(leader) => matches!(leader.pace, Pace::Hibernating { .. }).then_some(self.settings.id),
             Role::Follower(Follower { leader: Some(following), .. }) => {
                 (!following.silence.is_zero()).then_some(following.leader)
             }
@@ -41,7 +39,7 @@ impl Replica {
         }
     }
 
-    /// Frees what only a replica that has something to do needs.
+    /// Frees the memory that only an active replica needs.
     pub(crate) fn release_buffers(&mut self) {
         let commit = self.commit;
         self.snapshots.incoming.take_if(|incoming| incoming.snapshot.meta.position.index <= commit);
@@ -53,54 +51,54 @@ impl Replica {
         self.durability.release_buffers();
     }
 
-    /// Something happens in the group: its leader is heard of as often as any other from now on.
+    /// Records activity. A hibernating leader returns to the normal heartbeat interval.
     pub(super) fn wake(&mut self, now: Now) {
         let timing = &self.settings.timing;
         let Role::Leader(leader) = &mut self.role else { return };
-        leader.active = now.monotonic;
-        if let Pace::Rest { since, silence } = leader.pace
+        leader.last_active = now.monotonic;
+        if let Pace::Hibernating { since, silence } = leader.pace
             && !mutant!(HibernatingLeaderNeverWakes)
         {
-            leader.pace = Pace::Busy;
+            leader.pace = Pace::Active;
             leader.next_heartbeat = timing.next_heartbeat(now.monotonic);
-            // Nobody was to be asked since the last heartbeat: that time is held against nobody, and excuses nobody who
-            // was missed before, or while this process stood still for longer than that.
-            let unasked = if mutant!(WakeRevivesSilentVoters) {
+            // Followers had no reason to respond during the announced silence, so check-quorum discounts that time. It does not
+            // discount an earlier absence, or a pause of this process beyond the silence.
+            let excused = if mutant!(WakeRevivesSilentVoters) {
                 silence + timing.election
             } else {
                 now.monotonic.since(since).min(silence)
             };
             for (_, progress) in &mut leader.followers {
-                progress.heard = now.monotonic.min(progress.heard + unasked);
+                progress.last_heard = now.monotonic.min(progress.last_heard + excused);
             }
             leader.quorum_check = now.monotonic + timing.election;
         }
     }
 
-    /// Decides, when a heartbeat is due, how long the silence after it may be.
+    /// Decides, when a heartbeat is due, whether to hibernate after it and for how long.
     pub(super) fn choose_pace(&mut self, now: Now) {
-        let rests = self.may_rest(now);
+        let hibernates = self.may_hibernate(now);
         let longest = self.settings.timing.hibernation.unwrap_or_default().min(HIBERNATION_MAX);
-        // Not all groups of a node at the same moment.
-        let silence = if rests { self.draw_duration(longest / 2, longest / 2) } else { Duration::ZERO };
+        // Jitter spreads the heartbeats of a node's groups.
+        let silence = if hibernates { self.draw_duration(longest / 2, longest / 2) } else { Duration::ZERO };
         if let Some(leader) = self.leader_mut() {
-            leader.pace = if rests { Pace::Rest { since: now.monotonic, silence } } else { Pace::Busy };
+            leader.pace = if hibernates { Pace::Hibernating { since: now.monotonic, silence } } else { Pace::Active };
         }
     }
 
-    /// Whether there is nothing that anybody in the group still has to learn.
-    fn may_rest(&self, now: Now) -> bool {
+    /// Whether the group is idle and no member has anything left to learn.
+    fn may_hibernate(&self, now: Now) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let (last, election) = (self.log.last().index, self.settings.timing.election);
         let settled = self.commit == last && self.durability.is_settled();
         let read_by_lease = now.monotonic < leader.lease.wanted_until;
-        let wanted = leader.reads.count > 0 || leader.transfer.is_some() || read_by_lease;
-        // A voter that is gone is not waited for: when it is back it asks for votes, and that wakes us. A learner or a
-        // witness says nothing of itself.
-        let gone = |id: ReplicaId, progress: &Progress| {
-            let asks = self.configuration().is_voter(id)
+        let busy = leader.reads.count > 0 || leader.transfer.is_some() || read_by_lease;
+        // An unresponsive voter does not prevent hibernation: when it returns it campaigns, which wakes the leader. A learner or
+        // witness would stay silent.
+        let is_absent_voter = |id: ReplicaId, progress: &Progress| {
+            let campaigns = self.configuration().is_voter(id)
                 && (!progress.witness || mutant!(HibernateWithAbsentWitness));
-            asks && now.monotonic.since(progress.heard) >= election
+            campaigns && now.monotonic.since(progress.last_heard) >= election
         };
         let holds_all = |progress: &Progress| match &progress.stage {
             Stage::Replicate { .. } => progress.matched == last || mutant!(HibernateWithLaggingMember),
@@ -108,44 +106,43 @@ impl Replica {
         };
         self.settings.timing.hibernation.is_some_and(|silence| silence > self.settings.timing.heartbeat)
             && settled
-            && !wanted
+            && !busy
             && !self.configuration().is_joint()
-            && now.monotonic.since(leader.active) >= election
-            && leader.followers.iter().all(|(id, progress)| holds_all(progress) || gone(*id, progress))
+            && now.monotonic.since(leader.last_active) >= election
+            && leader.followers.iter().all(|(id, progress)| holds_all(progress) || is_absent_voter(*id, progress))
     }
 
     /// When the leader's next heartbeat is due, after one at `now`.
     pub(super) fn heartbeat_after(&self, leader: &Leader, now: Instant) -> Instant {
         match leader.pace {
-            Pace::Busy => self.settings.timing.next_heartbeat(now),
-            Pace::Rest { silence, .. } => self.settings.timing.next_heartbeat(now + silence),
+            Pace::Active => self.settings.timing.next_heartbeat(now),
+            Pace::Hibernating { silence, .. } => self.settings.timing.next_heartbeat(now + silence),
         }
     }
 
-    /// There is reason to ask whether a leader that said it would be silent still lives. It is woken, and has
-    /// as long as any other to show itself.
-    pub(super) fn doubt_silence(&mut self, now: Now) {
+    /// Checks that a hibernating leader is alive: wakes it, and gives it a normal election timeout to respond.
+    pub(super) fn probe_hibernating_leader(&mut self, now: Now) {
         if let Role::Follower(Follower { leader: Some(following), deadline }) = &mut self.role
             && !following.silence.is_zero()
         {
             following.silence = Duration::ZERO;
-            following.heard = now.monotonic;
-            *deadline = now.monotonic + following.patience;
-            // An answer to no heartbeat: whoever lacks something does not let its leader rest.
+            following.last_heard = now.monotonic;
+            *deadline = now.monotonic + following.timeout;
+            // An unsolicited reply without a verified index wakes the leader, because the follower appears to lag.
             let leader = following.leader;
             let reply = HeartbeatReply { round: Round(0), verified: None, promised: false };
-            self.send_in_term(leader, Body::HeartbeatReply(reply));
+            self.send_when_term_durable(leader, Body::HeartbeatReply(reply));
         }
     }
 
-    /// The leader will be silent for a while. One who lacks something, or has not heard that all it holds
-    /// is committed, does not rest: it stands for election in time, and that wakes the leader.
-    pub(super) fn expect_silence(&mut self, silence: Duration) {
+    /// Extends the election timeout by the leader's announced silence. A follower whose log is not fully durable and committed does
+    /// not: it campaigns at the usual time, which wakes the leader.
+    pub(super) fn hibernate_as_follower(&mut self, silence: Duration) {
         let last = self.log.last().index;
-        let knows_all = self.commit == last && self.durability.durable() == last;
+        let caught_up = self.commit == last && self.durability.durable() == last;
         let silence = silence.min(HIBERNATION_MAX);
         if let Role::Follower(Follower { leader: Some(following), deadline }) = &mut self.role
-            && knows_all
+            && caught_up
         {
             following.silence = silence;
             *deadline = *deadline + silence;

@@ -1,7 +1,9 @@
-//! A leader's side of replication (Raft paper, section 5.3 and 5.4.2; thesis, section 10.2).
+//! The leader's side of log replication (Raft paper, sections 5.3 and 5.4.2; thesis, section 10.2).
 //!
-//! Appends leave in parallel with the leader's own write; the leader counts itself only once that
-//! write is durable.
+//! The leader appends proposals to its log and pipelines them to each follower from that follower's next index. An acceptance
+//! raises the follower's match index, and a rejection moves its next index back. An entry of the current term is committed once a
+//! quorum has it on disk. Appends are sent in parallel with the leader's own write, so the leader counts itself only once that is
+//! durable.
 
 use core::{num::NonZeroU64, time::Duration};
 
@@ -11,7 +13,7 @@ use super::{
     message::{
         Append, AppendOutcome, AppendReply, Body, Configurations, EntryRange, Heartbeat, HeartbeatReply,
     },
-    progress::{Progress, Sending, Stage, Window},
+    progress::{Progress, SnapshotTransfer, Stage, Window},
     quorum,
     replica::Replica,
     role::{Follower, Leader, Pace, Role},
@@ -19,16 +21,16 @@ use super::{
 };
 
 impl Replica {
-    /// Won an election: lead, and commit an entry of the new term, because nothing earlier can be
-    /// known to be committed before (Raft paper, section 5.4.2).
+    /// Takes office and appends a no-op entry: entries of earlier terms can be committed only through one of the current term (Raft
+    /// paper, sections 5.4.2 and 8).
     pub(super) fn lead(&mut self, now: Now) {
         self.become_leader(now);
-        self.append_own(now, 1, 0, EntrySource::Empty);
+        self.append_as_leader(now, 1, 0, EntrySource::Empty);
         self.start_round(now);
         self.replicate_to_all(now);
     }
 
-    /// The leader, where this replica is it.
+    /// The leader's state, if this replica leads.
     pub(super) fn leader_mut(&mut self) -> Option<&mut Leader> {
         match &mut self.role {
             Role::Leader(leader) => Some(leader),
@@ -36,7 +38,7 @@ impl Replica {
         }
     }
 
-    /// A client wants entries appended.
+    /// Appends a proposal and replicates it, or refuses it.
     #[inline(never)]
     pub(super) fn propose(&mut self, now: Now, proposal: Proposal) {
         let Proposal { count, bytes, payload } = proposal;
@@ -47,7 +49,7 @@ impl Replica {
             }
         }
         let first = self.log.last().index.next();
-        let last = self.append_own(now, u64::from(count), bytes, EntrySource::Payload(payload));
+        let last = self.append_as_leader(now, u64::from(count), bytes, EntrySource::Payload(payload));
         self.outputs.make(|| Output::Proposed { payload, first, last });
         self.replicate_to_all(now);
     }
@@ -75,7 +77,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The refusal of one who does not lead.
+    /// The refusal that redirects a client to the known leader.
     pub(super) fn not_leader(&self) -> Refusal {
         match &self.role {
             Role::Follower(follower) => {
@@ -87,14 +89,14 @@ impl Replica {
         }
     }
 
-    /// Appends entries of the leader's own. Leader Append-Only: never anything else to its log.
-    pub(super) fn append_own(&mut self, now: Now, count: u64, bytes: u64, source: EntrySource) -> Position {
+    /// Appends entries of the current term. Leader Append-Only: a leader never overwrites or deletes its entries.
+    pub(super) fn append_as_leader(&mut self, now: Now, count: u64, bytes: u64, source: EntrySource) -> Position {
         self.wake(now);
         let before = self.log.last().index;
         let last = Position::new(Index(before.0 + count), self.term());
         let range = EntryRange { first: before.next(), bytes, runs: TermRuns::one(last) };
         self.log.append(&range);
-        self.note_age(now, last.index, now.wall.and_then(|wall| NonZeroU64::new(wall.earliest)));
+        self.record_age(now, last.index, now.wall.and_then(|wall| NonZeroU64::new(wall.earliest)));
         if let Some(leader) = self.leader_mut() {
             leader.uncommitted.push(last.index, bytes);
         }
@@ -102,76 +104,74 @@ impl Replica {
         last
     }
 
-    /// Something is due.
+    /// Fires the leader's timers: check-quorum, the expiry of an earlier log lease, and the heartbeat.
     pub(super) fn leader_tick(&mut self, now: Now) {
         let Role::Leader(leader) = &self.role else { return };
         let (check, heartbeat) =
             (leader.quorum_check <= now.monotonic, leader.next_heartbeat <= now.monotonic);
-        if check && !self.still_leads(now) {
+        if check && !self.passes_quorum_check(now) {
             if !self.is_at_rest() {
                 self.step_down(now);
                 return;
             }
-            // One heartbeat in many seconds may be lost: ask again before giving up.
+            // A hibernating leader's rare heartbeat may have been lost, so it retries before stepping down.
             self.wake(now);
         }
-        self.commit_when_free(now);
-        if heartbeat && self.leads_on(now) {
+        self.commit_after_old_lease(now);
+        if heartbeat && self.keep_leading(now) {
             self.consider_lone_copy(now);
             self.choose_pace(now);
             self.start_round(now);
             self.replicate_to_all(now);
-            self.offer_leadership(now);
+            self.maybe_send_timeout_now(now);
         }
         let election = self.settings.timing.election;
         if let Some(leader) = self.leader_mut()
             && check
         {
-            // Nobody answers a leader that is silent.
+            // A hibernating leader gets no replies before its next heartbeat.
             leader.quorum_check = match leader.pace {
-                Pace::Busy => now.monotonic + election,
-                Pace::Rest { .. } => leader.next_heartbeat + election / 2,
+                Pace::Active => now.monotonic + election,
+                Pace::Hibernating { .. } => leader.next_heartbeat + election / 2,
             };
         }
     }
 
-    /// A heartbeat, where this replica leads and does not hibernate, without a look at any time-out.
-    pub(crate) fn speak_up(&mut self, now: Now) {
+    /// Sends heartbeats without checking any timeout, if this replica leads and is not hibernating.
+    pub(crate) fn force_heartbeat(&mut self, now: Now) {
         if !self.is_at_rest() {
             self.start_round(now);
         }
     }
 
-    /// Whether a majority was heard of within an election time-out (thesis, section 6.2), and the
-    /// own disk answers.
-    fn still_leads(&self, now: Now) -> bool {
+    /// Check-quorum (thesis, section 6.2): whether a quorum has responded within an election timeout, and the local disk is not stalled.
+    fn passes_quorum_check(&self, now: Now) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let timing = self.settings.timing;
         let stalled = self.is_stalled(now);
         let heard = mutant!(CheckQuorumSkipped)
-            || now.monotonic.since(self.majority_heard(leader, now)) < timing.election;
+            || now.monotonic.since(self.quorum_last_heard(leader, now)) < timing.election;
         (!stalled || mutant!(StalledLeaderKeepsLeading)) && heard
     }
 
-    /// Since when a majority has been heard of.
-    pub(super) fn majority_heard(&self, leader: &Leader, now: Now) -> Instant {
+    /// The latest time since which a quorum has responded.
+    pub(super) fn quorum_last_heard(&self, leader: &Leader, now: Now) -> Instant {
         quorum::agreed(self.configuration(), |voter| {
             if voter == self.settings.id {
                 now.monotonic
             } else {
-                leader.progress(voter).map_or_else(Default::default, |progress| progress.heard)
+                leader.progress(voter).map_or_else(Default::default, |progress| progress.last_heard)
             }
         })
     }
 
-    /// Whether the own disk does not answer.
+    /// Whether a local write has been outstanding for longer than `Timing::disk_stall`.
     pub(super) fn is_stalled(&self, now: Now) -> bool {
-        let patience = self.settings.timing.disk_stall;
-        self.durability.oldest().is_some_and(|asked| now.monotonic.since(asked) > patience)
+        let timeout = self.settings.timing.disk_stall;
+        self.durability.oldest().is_some_and(|issued_at| now.monotonic.since(issued_at) > timeout)
     }
 
-    /// Begins a round: a heartbeat to every follower, whose answers prove that this replica led when
-    /// the round began.
+    /// Starts a round by sending a heartbeat to every follower. Replies from a quorum prove that this replica led when the round began.
     pub(super) fn start_round(&mut self, now: Now) {
         let commit = if mutant!(HeartbeatCommitsLastIndex) { self.log.last().index } else { self.commit };
         let Role::Leader(leader) = &self.role else { return };
@@ -181,13 +181,13 @@ impl Replica {
         leader.round = round;
         leader.next_heartbeat = next_heartbeat;
         let silence = match leader.pace {
-            Pace::Busy => Duration::ZERO,
-            Pace::Rest { silence, .. } => silence,
+            Pace::Active => Duration::ZERO,
+            Pace::Hibernating { silence, .. } => silence,
         };
         let followers = leader.followers.len();
-        let promise = self.promise_to_ask(now, round);
+        let promise = self.promise_to_request(now, round);
         for at in 0..followers {
-            let leader = self.leader_mut().expect("it was when the round began");
+            let leader = self.leader_mut().expect("starting a round does not change the role");
             let (follower, progress) = &mut leader.followers[at];
             progress.sent_at_heartbeat = progress.next.previous();
             let (follower, sent) = (*follower, progress.sent_at_heartbeat);
@@ -195,9 +195,9 @@ impl Replica {
         }
     }
 
-    /// A follower answered something: it follows this leader.
+    /// Records that a follower is alive and has seen `round`, which may confirm reads.
     #[inline(always)]
-    pub(super) fn heard_from(&mut self, now: Now, from: ReplicaId, round: Round) {
+    pub(super) fn record_response(&mut self, now: Now, from: ReplicaId, round: Round) {
         let Some(leader) = self.leader_mut() else { return };
         if round > leader.round {
             self.counters.hostile += 1;
@@ -205,14 +205,13 @@ impl Replica {
         }
         let round = if mutant!(StaleAckConfirmsReads) { leader.round } else { round };
         let Some(progress) = leader.progress_mut(from) else { return };
-        progress.heard = now.monotonic;
+        progress.last_heard = now.monotonic;
         if round > progress.round {
             progress.round = round;
             self.confirm_reads(now);
         }
     }
 
-    /// A follower answered an append.
     #[inline(always)]
     pub(super) fn on_append_reply(&mut self, now: Now, from: ReplicaId, reply: AppendReply) {
         match reply.outcome {
@@ -221,6 +220,7 @@ impl Replica {
         }
     }
 
+    /// Raises the follower's match index and next index, and commits what a quorum now holds.
     #[inline(always)]
     fn on_accepted(&mut self, now: Now, from: ReplicaId, round: Round, index: Index) {
         let (start, last) = (self.log.start().index, self.log.last().index);
@@ -232,7 +232,7 @@ impl Replica {
         let latest = leader.round;
         let Some(progress) = leader.progress_mut(from) else { return };
         if round < progress.trusted_from && !mutant!(AckOfLostEntriesCounted) {
-            // Leader Completeness: what its disk has lost since counts towards no majority.
+            // Leader Completeness: the follower has since lost these entries, so they must not count towards a quorum.
             return;
         }
         let index = if mutant!(AckCoversAllSent) { progress.next.previous().max(index) } else { index };
@@ -241,45 +241,46 @@ impl Replica {
             progress.next = progress.next.max(index.next());
         }
         match &mut progress.stage {
-            // A witness that has not reached the log's beginning yet is told of it again with the next heartbeat.
+            // A witness that is still before the log's start gets `LogStart` again after the next heartbeat.
             Stage::Probe { .. } if progress.witness && index < start => {}
             Stage::Probe { .. } if index.next() >= progress.next => {
                 progress.stage = Stage::Replicate { inflight: Window::default() };
             }
-            // An acknowledgement from before the probe: its answer is still to come.
+            // The acknowledgement predates the probe, whose reply is still to come.
             Stage::Probe { .. } => {}
             Stage::Replicate { inflight } => inflight.free_to(index),
             Stage::Snapshot(sending) => {
                 let target = sending.snapshot.as_ref().map(|snapshot| snapshot.meta.position.index);
-                // Any snapshot that the log continues will do, also that of an earlier sender.
+                // Any snapshot that the log continues from will do, even one from an earlier sender.
                 if index >= start || target.is_some_and(|target| index >= target) {
                     progress.next = progress.matched.next();
                     progress.stage = Stage::Replicate { inflight: Window::default() };
                 }
             }
         }
-        let lacks = !matches!(progress.stage, Stage::Replicate { .. }) || progress.next <= last;
+        let needs_more = !matches!(progress.stage, Stage::Replicate { .. }) || progress.next <= last;
         self.advance_commit(now);
-        self.tell_witnesses(now);
-        if lacks {
+        self.replicate_to_witnesses(now);
+        if needs_more {
             self.replicate_to(now, from);
         }
-        self.offer_leadership(now);
+        self.maybe_send_timeout_now(now);
     }
 
+    /// Moves the follower's next index back to its hint and probes from there, unless the rejection is stale.
     #[inline(never)]
     fn on_rejected(&mut self, now: Now, from: ReplicaId, round: Round, prev: Index, hint: Position) {
         let found = self.log.last_that_may_match(hint).index;
         let Some(leader) = self.leader_mut() else { return };
         let latest = leader.round;
         let Some(progress) = leader.progress_mut(from) else { return };
-        // The answer to a probe that left in a round confirms that round, or a later one.
+        // The reply to a probe carries the probe's round or a later one.
         let (answers_current, answers_probe) = match &progress.stage {
             Stage::Probe { waiting } => {
                 (prev == progress.next.previous(), waiting.is_some_and(|sent| round >= sent))
             }
-            // Where messages overtake each other, each of a whole window may be refused: one of them counts until
-            // the next heartbeat, or every refusal would call for another window.
+            // Reordering may get a whole window of appends rejected. Only one rejection counts per round, or each would cause the
+            // window to be resent.
             Stage::Replicate { .. } => {
                 (round > progress.rewound || mutant!(EveryRejectionResendsWindow), false)
             }
@@ -293,17 +294,17 @@ impl Replica {
         }
         let lost = prev <= progress.matched;
         if lost {
-            // Refused before it acknowledged that, and overtaken: nothing is lost.
-            let is_old = round <= progress.matched_in && !mutant!(StaleRejectionLowersMatch);
-            if !answers_probe || prev == Index::ZERO || is_old {
+            // A rejection that was sent before the acknowledgement and arrived after it indicates no loss.
+            let is_stale = round <= progress.matched_in && !mutant!(StaleRejectionLowersMatch);
+            if !answers_probe || prev == Index::ZERO || is_stale {
                 return;
             }
-            // It gets it again: another leader, who starts from nothing, would do no better.
-            progress.has_lost(found.min(prev.previous()), latest.next());
+            // The follower has lost acknowledged entries. Resend them, as a new leader with a match index of zero would.
+            progress.record_loss(found.min(prev.previous()), latest.next());
             self.counters.acknowledged_lost += 1;
         }
         let Some(progress) = self.leader_mut().and_then(|leader| leader.progress_mut(from)) else { return };
-        // Every rejection moves the probe back, so that it ends.
+        // Every rejection moves the probe back, so probing terminates.
         let next = found.min(prev.previous_or_zero()).max(progress.matched).next();
         if mutant!(RejectionHintTakenAsMatch) {
             progress.matched = next.previous();
@@ -315,7 +316,7 @@ impl Replica {
         self.replicate_to(now, from);
     }
 
-    /// A follower answered a heartbeat: a lost message shows in what it holds.
+    /// Handles a heartbeat reply, whose verified index reveals lost appends and acknowledgements.
     pub(super) fn on_heartbeat_reply(&mut self, now: Now, from: ReplicaId, reply: HeartbeatReply) {
         if reply.verified != Some(self.log.last().index) {
             self.wake(now);
@@ -326,26 +327,25 @@ impl Replica {
         let Some(leader) = self.leader_mut() else { return };
         let latest = reply.round == leader.round;
         let Some(progress) = leader.progress_mut(from) else { return };
-        // Less than it acknowledged, where it restarted and heard an append from before that.
+        // This may be below the match index, if the follower restarted and then received an old append.
         let held = reply.verified.unwrap_or(Index::ZERO);
         let held = if mutant!(RestartedFollowerNotProbed) { held.max(progress.matched) } else { held };
         match &mut progress.stage {
-            // A heartbeat that left later is answered before it: the probe, or its answer, was lost.
+            // A later heartbeat was answered first, so the probe or its reply was lost.
             Stage::Probe { waiting }
                 if waiting.is_some_and(|sent| sent < reply.round) && !mutant!(LostProbeNotResent) =>
             {
                 *waiting = None;
             }
             Stage::Probe { .. } => {}
-            // It restarted, or stood for election meanwhile: until an append shows it again that its
-            // log equals ours, it cannot believe what is committed.
+            // The follower restarted or campaigned. It cannot use the commit index until an append passes its consistency check again.
             Stage::Replicate { .. }
                 if latest && reply.verified.is_none() && !mutant!(RestartedFollowerNotProbed) =>
             {
                 progress.probe_from(progress.matched.next());
             }
             Stage::Replicate { .. } if latest && held < progress.sent_at_heartbeat => {
-                // Messages may overtake each other, so a gap counts when it is still there a heartbeat later.
+                // Messages may be reordered, so a gap counts as a loss only if it persists for another heartbeat.
                 if progress.behind_at_heartbeat == Some(held) {
                     progress.behind_at_heartbeat = None;
                     progress.probe_from(progress.matched.next());
@@ -355,11 +355,11 @@ impl Replica {
             }
             Stage::Replicate { .. } => {
                 progress.behind_at_heartbeat = None;
-                // It holds everything but has not said that it is durable: its disk is slow, or its
-                // acknowledgement was lost. Only asking again tells which.
+                // The follower has the entries but has not acknowledged them: its disk is slow, or the acknowledgement was lost.
+                // Only asking again tells which.
                 if latest && progress.matched < progress.sent_at_heartbeat && !mutant!(LostAckNotRequested) {
-                    let asked = progress.sent_at_heartbeat;
-                    self.ask_for_acknowledgement(from, asked);
+                    let sent = progress.sent_at_heartbeat;
+                    self.request_acknowledgement(from, sent);
                 }
             }
             Stage::Snapshot(_) => self.resume_snapshot(now, from),
@@ -367,11 +367,10 @@ impl Replica {
         self.replicate_to(now, from);
     }
 
-    /// Asks a follower that holds every entry up to `index` whether they are durable: an append
-    /// without entries, which is acknowledged like any other.
-    fn ask_for_acknowledgement(&mut self, to: ReplicaId, index: Index) {
+    /// Sends an empty append to a follower that holds every entry up to `index`, so that it acknowledges them once they are durable.
+    fn request_acknowledgement(&mut self, to: ReplicaId, index: Index) {
         let Some(term) = self.log.term_at(index) else {
-            // Its acknowledgement was lost and the log is purged past it: only a snapshot helps.
+            // The acknowledgement was lost and the log is purged past `index`, so only a snapshot helps.
             if let Some(progress) = self.leader_mut().and_then(|leader| leader.progress_mut(to))
                 && !mutant!(NoProbeAfterCompaction)
             {
@@ -386,7 +385,7 @@ impl Replica {
         self.send_entries(to, round, Position::new(index, term), entries);
     }
 
-    /// Sends every follower what it lacks and the windows allow.
+    /// Sends every follower the entries that it lacks, as far as flow control allows.
     pub(super) fn replicate_to_all(&mut self, now: Now) {
         let mut at = 0;
         while matches!(&self.role, Role::Leader(leader) if at < leader.followers.len()) {
@@ -395,10 +394,10 @@ impl Replica {
         }
     }
 
-    /// Sends a follower what it lacks and its window allows.
+    /// Sends one follower the entries that it lacks, as far as flow control allows.
     pub(super) fn replicate_to(&mut self, now: Now, to: ReplicaId) {
         let Role::Leader(leader) = &self.role else { return };
-        if let Some(at) = leader.place(to) {
+        if let Some(at) = leader.slot(to) {
             self.replicate_at(now, at);
         }
     }
@@ -409,7 +408,7 @@ impl Replica {
             let Role::Leader(leader) = &self.role else { return };
             let (to, progress) = &leader.followers[at];
             let (to, next) = (*to, progress.next);
-            let last = if progress.witness { last.min(leader.witnessed_to()) } else { last };
+            let last = if progress.witness { last.min(leader.witness_limit()) } else { last };
             let may_send = match &progress.stage {
                 Stage::Probe { waiting } => waiting.is_none(),
                 Stage::Replicate { inflight } => next <= last && inflight.has_room(&self.settings.limits),
@@ -429,16 +428,16 @@ impl Replica {
         }
     }
 
-    /// Returns up to where entries were sent.
+    /// Sends one append from the follower's next index. Returns the index before its new next index.
     fn send_append(&mut self, at: usize) -> Index {
         let Role::Leader(leader) = &mut self.role else { unreachable!("only a leader sends appends") };
-        let (told, round) = (leader.witnessed_to(), leader.round);
+        let (witness_limit, round) = (leader.witness_limit(), leader.round);
         let (to, progress) = &mut leader.followers[at];
         let (to, next, limits) = (*to, progress.next, &self.settings.limits);
         let term = self.log.term_at(next.previous());
         let term = term.expect("a follower behind the purged log gets a snapshot");
         let entries = match progress.witness {
-            true => self.log.terms(next, told, limits.append_entries),
+            true => self.log.terms(next, witness_limit, limits.append_entries),
             false => self.log.slice(next, limits.append_bytes, limits.append_entries),
         };
         match &mut progress.stage {
@@ -470,28 +469,28 @@ impl Replica {
         self.send(to, Body::Append(append));
     }
 
-    /// Commits what a majority holds durably, if it is of this term (Raft paper, section 5.4.2).
+    /// Commits the highest entry that a quorum holds durably, if it is of the current term (Raft paper, section 5.4.2).
     #[inline(always)]
     pub(super) fn advance_commit(&mut self, now: Now) {
         let Role::Leader(leader) = &self.role else { return };
-        // A majority of three or more has another one in it.
+        // With three or more voters every quorum includes a follower, so one must be ahead of the commit index.
         let is_ahead = |(_, progress): &(_, Progress)| progress.matched > self.commit;
         let may_rise = leader.followers.iter().any(is_ahead) || self.configuration().voters.len() < 3;
         if self.commit < self.log.last().index && may_rise {
-            self.commit_what_is_agreed(now);
+            self.commit_quorum_index(now);
         }
     }
 
-    fn commit_what_is_agreed(&mut self, now: Now) {
+    fn commit_quorum_index(&mut self, now: Now) {
         let Role::Leader(leader) = &self.role else { return };
-        let agreed = quorum::agreed(self.configuration(), |voter| self.held_by(leader, voter));
-        let agreed = self.copied_of(leader, agreed);
-        // Leader Completeness: an entry of an earlier term is committed only along with one of
-        // this term, however many replicas hold it (figure 8 of the paper).
+        let agreed = quorum::agreed(self.configuration(), |voter| self.match_index(leader, voter));
+        let agreed = self.cap_by_full_copies(leader, agreed);
+        // Leader Completeness: an entry of an earlier term is never committed by counting replicas, only along with one of the
+        // current term (paper, figure 8).
         if agreed <= self.commit || agreed < leader.first_of_term && !mutant!(CommitOldTermByCount) {
             return;
         }
-        if leader.free_at.is_some_and(|at| now.monotonic < at) {
+        if leader.old_lease_until.is_some_and(|at| now.monotonic < at) {
             return;
         }
         self.commit = agreed;
@@ -502,13 +501,13 @@ impl Replica {
             leader.uncommitted.free_to(agreed);
         }
         self.start_waiting_reads(now);
-        self.settle_members(now);
+        self.finish_reconfiguration(now);
     }
 
-    /// The last entry that a voter holds durably, as far as this leader knows.
+    /// A voter's match index. For the leader itself, that is its last durable entry.
     #[inline(always)]
-    pub(super) fn held_by(&self, leader: &Leader, voter: ReplicaId) -> Index {
-        // A leader outside the configuration it appended has no seat, and counts for nothing.
+    pub(super) fn match_index(&self, leader: &Leader, voter: ReplicaId) -> Index {
+        // A leader that has removed itself is not among the voters, so it does not count (thesis, section 4.2.2).
         let seat = if mutant!(RemovedLeaderCountsItself) && !self.configuration().is_voter(self.settings.id) {
             self.configuration().voters[0]
         } else {
@@ -525,7 +524,7 @@ impl Replica {
         }
     }
 
-    /// A follower's node closed its connection: what was in flight is lost.
+    /// Handles a closed connection to a follower: the appends in flight are lost.
     pub(super) fn follower_unreachable(&mut self, now: Now, replica: ReplicaId) {
         let Some(progress) = self.leader_mut().and_then(|leader| leader.progress_mut(replica)) else {
             return;
@@ -537,29 +536,29 @@ impl Replica {
         self.forget_delegate(now, replica);
     }
 
-    /// Entries for a follower are no longer in the log, or cannot be read.
+    /// Handles the embedder's failure to read entries or a snapshot chunk for a follower.
     pub(super) fn gather_failed(&mut self, now: Now, to: ReplicaId, index: Index) {
         self.snapshots.latest = self.snapshots.latest.filter(|latest| latest.index != index);
-        // Whoever leads now may count on the one that is gone.
+        // A delegate tells its leader, which may be relying on the lost snapshot.
         let Some(leader) = self.leader_mut() else { return self.offer_snapshot(self.snapshots.latest) };
         let Some(progress) = leader.progress_mut(to) else { return };
         match &mut progress.stage {
             Stage::Replicate { .. } if index > progress.matched => {
                 progress.probe_from(progress.matched.next());
             }
-            // The snapshot is gone: look for another. Entries that were to be read before it was begun are no matter.
-            Stage::Snapshot(sending) if sending.is_at(index) && sending.by.is_none() => {
-                **sending = Sending::nothing(now.monotonic);
+            // The snapshot is gone, so find another. A failure to read entries from before the transfer is irrelevant.
+            Stage::Snapshot(sending) if sending.is_at(index) && sending.delegate.is_none() => {
+                **sending = SnapshotTransfer::pending(now.monotonic);
             }
             Stage::Replicate { .. } | Stage::Probe { .. } | Stage::Snapshot(_) => {}
         }
     }
 
-    /// The disk has no room, or has room again.
+    /// Records whether the disk is full. A leader with a full disk gives up leadership.
     pub(super) fn set_disk_full(&mut self, now: Now, full: bool) {
         self.disk_full = full;
         match &self.role {
-            Role::Leader(_) if full => self.give_way(now),
+            Role::Leader(_) if full => self.yield_leadership(now),
             Role::Follower(Follower { leader: None, .. }) | Role::PreCandidate(_) | Role::Candidate(_) => {
                 self.await_leader(now);
             }
@@ -567,9 +566,9 @@ impl Replica {
         }
     }
 
-    /// Whether a follower has answered this leader, and within an election time-out.
-    pub(super) fn answers(&self, now: Now, progress: &Progress) -> bool {
-        progress.round > Round(0) && now.monotonic.since(progress.heard) < self.settings.timing.election
+    /// Whether a follower has responded to this leader within the last election timeout.
+    pub(super) fn is_responsive(&self, now: Now, progress: &Progress) -> bool {
+        progress.round > Round(0) && now.monotonic.since(progress.last_heard) < self.settings.timing.election
     }
 
     /// Whether a follower holds all but the last few entries.
@@ -579,11 +578,11 @@ impl Replica {
             Stage::Probe { .. } | Stage::Snapshot(_) => false,
         };
         let few = progress.matched.0 + CAUGHT_UP_ENTRIES >= self.commit.0;
-        let missing = || self.log.bytes_behind(progress.matched) - self.log.bytes_behind(self.commit);
+        let missing = || self.log.bytes_after(progress.matched) - self.log.bytes_after(self.commit);
         replicating && few && (progress.matched >= self.commit || missing() <= CAUGHT_UP_BYTES)
     }
 }
 
-/// A learner that lacks no more committed entries than this, and no more bytes of them, may be promoted.
+/// A learner may be promoted if it lacks at most this many committed entries, and this many bytes of them.
 const CAUGHT_UP_ENTRIES: u64 = 1024;
 const CAUGHT_UP_BYTES: u64 = 16 << 20;

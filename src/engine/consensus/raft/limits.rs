@@ -1,14 +1,13 @@
-//! The bounds of one replica. The defaults are those of [`kotoba_base::limits`], which are also the most
-//! that a replica accepts from others; an embedder with little memory, or a simulator that looks for
-//! what happens at a bound, sets lower ones.
+//! The flow control limits of one replica. The defaults are those of [`kotoba_base::limits`], which are also the most that a
+//! replica accepts from others. An embedder with little memory, or a simulator that tests behaviour at a limit, sets lower ones.
 
 use kotoba_base::limits;
 
-/// How much a replica has under way at once.
+/// Limits on a replica's messages, queues and windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// Payload bytes of one append message. One entry larger than that travels alone, and what was appended together up
-    /// to 64 KiB is never parted.
+    /// Payload bytes of one append message. A larger entry is sent alone, and entries that were appended together are never split
+    /// up to 64 KiB.
     pub append_bytes: u64,
     /// Entries of one append message and of one proposal; at least one.
     pub append_entries: u64,

@@ -1,8 +1,7 @@
-//! What the core knows of the log: which term each entry has, and how far it is durable.
+//! The log's metadata: the term of each entry, run-length encoded.
 //!
-//! Entries themselves live with the embedder. A log of a million entries is a handful of
-//! [`Run`]s here, because neighbouring entries of one term share a run until it holds
-//! [`RUN_BYTES_MAX`] payload bytes; so appending a batch costs the same as appending one entry.
+//! The embedder stores the entries themselves. Consecutive entries of one term share a [`Run`] until it holds [`RUN_BYTES_MAX`]
+//! payload bytes. So a large log needs few runs, and appending a batch costs the same as appending one entry.
 
 use alloc::collections::VecDeque;
 use core::fmt;
@@ -14,11 +13,11 @@ use super::{
     types::{Index, Position, Term},
 };
 
-/// The terms of a range of entries: each element names the last index of its run. Holds at most
-/// [`TERM_RUNS_PER_MESSAGE_MAX`] runs, in place.
+/// The run-length encoded terms of consecutive entries: each element is the last position of its run. Holds at most
+/// [`TERM_RUNS_PER_MESSAGE_MAX`] runs, inline.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct TermRuns {
-    /// Those behind the last one end at index zero, where no entry is. Messages are copied often: no count is kept.
+    /// Unused elements have index zero, which no entry has. That saves a length field in messages, which are copied often.
     runs: [Position; TERM_RUNS_PER_MESSAGE_MAX],
 }
 
@@ -84,32 +83,32 @@ impl fmt::Debug for TermRuns {
     }
 }
 
-/// Neighbouring entries of one term. Its first entry follows the last one of the run before.
+/// Consecutive entries of one term, which begin right after the previous run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Run {
     last: Position,
     bytes: u64,
 }
 
-/// The metadata of a replica's log: everything behind its `start`.
+/// The metadata of a replica's log: all entries after `start`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LogMeta {
     start: Position,
     /// All runs but the newest.
     older: VecDeque<Run>,
-    /// Where the newest run begins: behind this entry.
+    /// The index just before the newest run.
     before: Index,
-    /// Nearly everything is asked of it. Of an empty log it ends at `start`.
+    /// Kept apart because nearly all lookups hit it. In an empty log it ends at `start`.
     newest: Run,
 }
 
 impl LogMeta {
-    /// A log that begins behind `start` and is empty.
+    /// An empty log whose first entry will follow `start`.
     pub(super) fn starting_at(start: Position) -> Self {
         Self { start, older: VecDeque::new(), before: start.index, newest: Run { last: start, bytes: 0 } }
     }
 
-    /// The entry before the first one held: purged, or the place of a snapshot.
+    /// The entry just before the first one held: the last that was purged or that a snapshot includes.
     pub(super) fn start(&self) -> Position {
         self.start
     }
@@ -142,7 +141,7 @@ impl LogMeta {
         self.term_at(position.index) == Some(position.term)
     }
 
-    /// Adds entries behind the last one.
+    /// Appends entries after the last one.
     #[inline(always)]
     pub(super) fn append(&mut self, range: &EntryRange) {
         assert_eq!(range.first, self.last().index.next(), "entries are appended without a gap");
@@ -159,9 +158,9 @@ impl LogMeta {
         let (total, mut before) = (range.count(), self.last().index);
         for &last in range.runs.as_slice() {
             let count = last.index.0 - before.0;
-            // Where a range has several terms the share of each is not known: spread the bytes evenly.
+            // The bytes of each run are unknown if a range has several terms, so spread them evenly.
             let mut bytes = if count == total { range.bytes } else { (range.bytes / total + 1) * count };
-            // A run is sent whole, so none may have more entries than a message. Longer ones come from disk.
+            // A run is sent whole, so it must not exceed the entries of one message. Only recovery supplies longer ones.
             while last.index.0 - before.0 > APPEND_ENTRIES_MAX && !mutant!(OversizedAppendNotSplit) {
                 let share = bytes / (last.index.0 - before.0) * RUN_ENTRIES_MAX;
                 before = Index(before.0 + RUN_ENTRIES_MAX);
@@ -177,7 +176,7 @@ impl LogMeta {
     fn append_run(&mut self, run: Run) {
         let tail = &mut self.newest;
         assert!(run.last.index > tail.last.index, "a run has entries");
-        assert!(run.last.term >= tail.last.term, "terms never fall along a log");
+        assert!(run.last.term >= tail.last.term, "Log Matching: terms never decrease along a log");
         let is_empty = tail.last.index == self.before;
         if !is_empty
             && tail.last.term == run.last.term
@@ -195,13 +194,13 @@ impl LogMeta {
         self.newest = run;
     }
 
-    /// Forgets the entries from `from` on.
+    /// Deletes the entries from `from` on.
     pub(super) fn truncate_from(&mut self, from: Index) {
-        assert!(from > self.start.index, "what is purged cannot be truncated");
+        assert!(from > self.start.index, "purged entries cannot be truncated");
         let last = from.previous();
         while self.newest.last.index > last {
             if self.before < last {
-                // The kept part of a run is charged with all of it: an upper bound.
+                // The rest of the run keeps the whole run's byte count, as an upper bound.
                 self.newest.last.index = last;
             } else {
                 self.newest = self.older.pop_back().unwrap_or(Run { last: self.start, bytes: 0 });
@@ -210,9 +209,9 @@ impl LogMeta {
         }
     }
 
-    /// Forgets the entries up to `start`, which the log holds.
+    /// Discards the entries up to `start`, which must be in the log.
     pub(super) fn purge_to(&mut self, start: Position) {
-        assert!(self.holds(start), "only what the log holds can be purged");
+        assert!(self.holds(start), "the new start is in the log");
         self.start = start;
         if self.newest.last.index == start.index {
             self.older.clear();
@@ -258,8 +257,8 @@ impl LogMeta {
         range
     }
 
-    /// The last entry that may equal one of a log that holds `other`: not behind it, of no later
-    /// term. Whatever lies between cannot match, because terms never fall along a log.
+    /// The last entry that may match a log that contains `other`: at or before its index, and of no later term. The entries in
+    /// between cannot match, because terms never decrease along a log. Backtracking thus skips whole terms (paper, section 5.3).
     pub(super) fn last_that_may_match(&self, other: Position) -> Position {
         let capped = other.index.min(self.last().index);
         if capped <= self.start.index {
@@ -278,8 +277,7 @@ impl LogMeta {
         }
     }
 
-    /// The first entry of the run that the entry at `last` is in, or a later one where those up to `last` would be more
-    /// than this.
+    /// The first entry of the run that contains `last`, or a later one so that the range up to `last` has at most `entries_max` entries.
     pub(super) fn run_from(&self, last: Index, entries_max: u64) -> Index {
         let before = match self.run_of(last).checked_sub(1) {
             Some(at) => self.older[at].last.index,
@@ -288,13 +286,13 @@ impl LogMeta {
         before.next().max(Index((last.0 + 1).saturating_sub(entries_max)))
     }
 
-    /// Payload bytes behind `index`, at most.
-    pub(super) fn bytes_behind(&self, index: Index) -> u64 {
+    /// An upper bound on the payload bytes after `index`.
+    pub(super) fn bytes_after(&self, index: Index) -> u64 {
         let newest_first = self.newest().into_iter().chain(self.older.iter().rev());
         newest_first.take_while(|run| run.last.index > index).map(|run| run.bytes).sum()
     }
 
-    /// The newest run, where the log is not empty.
+    /// The newest run, unless the log is empty.
     fn newest(&self) -> Option<&Run> {
         (self.newest.last.index > self.before).then_some(&self.newest)
     }
@@ -310,7 +308,7 @@ impl LogMeta {
 
     /// Which run holds `index`, or the number of runs.
     fn run_of(&self, index: Index) -> usize {
-        // Nearly always the newest entries are asked for.
+        // Nearly all lookups are for the newest entries.
         if index > self.before {
             return self.older.len() + usize::from(index > self.newest.last.index);
         }
@@ -318,7 +316,7 @@ impl LogMeta {
     }
 }
 
-/// Entries of one run: a run is sent whole or from some entry on.
+/// The maximum number of entries in a run. A message carries a whole run or a suffix of it.
 const RUN_ENTRIES_MAX: u64 = 1024;
 
 #[cfg(test)]
@@ -329,7 +327,7 @@ mod tests {
 
     use super::*;
 
-    /// The slow, obvious twin: one term an entry.
+    /// The reference model: one term per entry.
     #[derive(Default)]
     struct Twin {
         start: u64,

@@ -1,22 +1,20 @@
-//! The log as the lease: reads that ask nobody while no vote is held back (Davis, Demirbas and Deng, *LeaseGuard:
-//! Raft Leases Done Right*, 2025).
+//! The log as the lease: lease reads that delay no election (Davis, Demirbas and Deng, *LeaseGuard: Raft Leases Done Right*, 2025).
 //!
-//! Nobody is asked for a promise. Instead every new leader **commits nothing** until the newest entry it took from
-//! others is older than the [terms](LeaseTerms) say. Whatever an earlier leader has committed is in its log, so
-//! until then nothing can become true that the earlier one does not know:
+//! Voters promise nothing. Instead a new leader **commits nothing** until the newest entry that it inherited is older than the
+//! [lease duration](LeaseTerms). Its log contains every entry that an earlier leader committed, so until then that leader's reads
+//! miss no committed write:
 //!
 //! ```text
 //! earlier leader   ├─ entry created ─ committed ──────── lease ───────┤
 //! later leader           ├─ entry arrives ────── elected ── waits ──────────┤ commits
 //! ```
 //!
-//! - A leader reads at once while the latest entry of its own that is committed is young. Writing renews the lease;
-//!   where nobody writes, a read is confirmed like any other.
-//! - While a new leader waits it accepts writes, and reads by the lease it **inherited**: the age of the latest entry
-//!   that it knows to be committed, which takes bounded wall time, because another clock stamped it. What was
-//!   committed behind that one it cannot know. Those entries are in [`Limbo`], and the embedder decides whether a
-//!   read touches any of them.
-//! - One that is elected because the leader wished it waits for nothing: that leader reads by lease no more.
+//! - A leader serves reads at once while its latest committed entry of its own term is younger than the lease. Writes renew the
+//!   lease, and without writes reads fall back to ReadIndex.
+//! - A waiting leader accepts writes, and reads under the lease that it **inherited** with the latest entry it knows to be
+//!   committed. That needs bounded wall time, because another clock stamped the entry. Later entries may or may not be committed.
+//!   They are in [`Limbo`], and the embedder decides whether a read conflicts with them.
+//! - A leader elected by a leadership transfer does not wait, because its predecessor has given up its lease.
 //! - After a restart the whole log counts as new.
 
 use alloc::{boxed::Box, collections::VecDeque};
@@ -30,32 +28,32 @@ use super::{
     types::{Index, Instant, Now},
 };
 
-/// How old the entries of a log are, as far as it matters.
+/// The ages of a log's recent entries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Ages {
-    /// When the log last took an entry: all of them are older.
+    /// When an entry was last appended. No entry is younger.
     newest: Instant,
-    /// Some entries in order. At most the first is known to be committed.
+    /// A sample of the entries, in order. At most the first is known to be committed.
     stamps: VecDeque<Stamp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Stamp {
     index: Index,
-    /// When this log took the entry: for a leader's own, when it was created.
-    taken: Instant,
-    /// It was certainly not created before, by the clock of its leader: unix nanoseconds.
+    /// When the entry was appended here. For a leader's own entry, that is its creation.
+    appended: Instant,
+    /// A lower bound on its creation time by its leader's clock, in Unix nanoseconds.
     created: Option<NonZeroU64>,
 }
 
-/// Entries of which the age is kept, at most.
+/// The maximum number of stamps kept.
 const STAMPS_MAX: usize = 64;
-/// So many of them between two heartbeats.
-const STAMPS_PER_BEAT: u32 = 4;
+/// The maximum number of stamps per heartbeat interval.
+const STAMPS_PER_HEARTBEAT: u32 = 4;
 
 impl Ages {
     /// The ages of a log that was just read from disk.
-    pub(super) fn of_restart(timing: &Timing, now: Now) -> Option<Box<Self>> {
+    pub(super) fn after_restart(timing: &Timing, now: Now) -> Option<Box<Self>> {
         let newest = if mutant!(RestartExpiresLogLease) { Instant::default() } else { now.monotonic };
         log_lease(timing).map(|_| Box::new(Self { newest, stamps: VecDeque::new() }))
     }
@@ -66,67 +64,67 @@ impl Ages {
 }
 
 fn log_lease(timing: &Timing) -> Option<LeaseTerms> {
-    timing.lease.filter(|terms| terms.kind == LeaseKind::Log)
+    timing.lease.filter(|options| options.kind == LeaseKind::Log)
 }
 
 impl Replica {
-    /// The log takes entries that end at `last`, created at or after `created`.
+    /// Records the append of entries up to `last`, created at or after `created`.
     #[inline(always)]
-    pub(super) fn note_age(&mut self, now: Now, last: Index, created: Option<NonZeroU64>) {
-        let (commit, pause) = (self.commit, self.settings.timing.heartbeat / STAMPS_PER_BEAT);
+    pub(super) fn record_age(&mut self, now: Now, last: Index, created: Option<NonZeroU64>) {
+        let (commit, pause) = (self.commit, self.settings.timing.heartbeat / STAMPS_PER_HEARTBEAT);
         let Some(ages) = &mut self.ages else { return };
         ages.newest = if mutant!(AppendSkipsLogLeaseRenewal) { ages.newest } else { now.monotonic };
         while ages.stamps.get(1).is_some_and(|second| second.index <= commit) {
             ages.stamps.pop_front();
         }
-        let recent = |stamp: &Stamp| now.monotonic.since(stamp.taken) < pause;
+        let recent = |stamp: &Stamp| now.monotonic.since(stamp.appended) < pause;
         if ages.stamps.len() < STAMPS_MAX && !ages.stamps.back().is_some_and(recent) {
-            ages.stamps.push_back(Stamp { index: last, taken: now.monotonic, created });
+            ages.stamps.push_back(Stamp { index: last, appended: now.monotonic, created });
         }
     }
 
-    /// Entries from `from` on are void. How new the log is does not change: it may be told of them again.
+    /// Drops the stamps of deleted entries. `newest` stays, because the entries may be appended again.
     pub(super) fn forget_ages(&mut self, from: Index) {
         if let Some(ages) = &mut self.ages {
             ages.stamps.retain(|stamp| stamp.index < from);
         }
     }
 
-    /// A time at or after which the entry at `index` was created, by the clock of whoever created it.
+    /// A lower bound on the creation time of the entry at `index`, by its creator's clock.
     pub(super) fn created(&self, index: Index) -> Option<NonZeroU64> {
         self.ages.as_ref()?.latest(index)?.created
     }
 
-    /// When a leader that is elected now may commit; at once where earlier ones have no lease.
-    pub(super) fn free_to_commit_at(&self, wished_for: bool) -> Option<Instant> {
-        let terms =
-            log_lease(&self.settings.timing).filter(|_| !wished_for && !mutant!(CommitDuringOldLogLease))?;
-        self.ages.as_ref().map(|ages| ages.newest + terms.promise.duration())
+    /// When a leader elected now may start to commit, or `None` if earlier leaders can hold no lease.
+    pub(super) fn old_lease_expiry(&self, by_transfer: bool) -> Option<Instant> {
+        let options =
+            log_lease(&self.settings.timing).filter(|_| !by_transfer && !mutant!(CommitDuringOldLogLease))?;
+        self.ages.as_ref().map(|ages| ages.newest + options.promise.duration())
     }
 
-    /// Earlier leaders have no lease any more.
-    pub(super) fn commit_when_free(&mut self, now: Now) {
+    /// Starts committing once the leases of earlier leaders have expired.
+    pub(super) fn commit_after_old_lease(&mut self, now: Now) {
         let Some(leader) = self.leader_mut() else { return };
-        if leader.free_at.take_if(|at| *at <= now.monotonic).is_some() {
+        if leader.old_lease_until.take_if(|at| *at <= now.monotonic).is_some() {
             self.advance_commit(now);
         }
     }
 
-    /// Whether the latest entry of its own that is committed is young.
-    pub(super) fn log_is_lease(&self, leader: &Leader, terms: &LeaseTerms, now: Now) -> bool {
+    /// Whether the leader's latest committed entry is of its own term and younger than the lease.
+    pub(super) fn log_is_lease(&self, leader: &Leader, options: &LeaseTerms, now: Now) -> bool {
         let latest = self.ages.as_ref().and_then(|ages| ages.latest(self.commit));
         let own = latest.filter(|stamp| stamp.index >= leader.first_of_term);
-        leader.offered.is_none() && own.is_some_and(|stamp| now.monotonic < stamp.taken + terms.lease())
+        leader.timeout_now_sent.is_none() && own.is_some_and(|stamp| now.monotonic < stamp.appended + options.lease())
     }
 
-    /// What a new leader may read by the lease of earlier ones: everything but what these entries touch.
+    /// The limbo region, if a new leader holds an inherited lease. It may serve the reads that do not conflict with those entries.
     pub(super) fn inherited_lease(&self, now: Now) -> Option<Limbo> {
         let Role::Leader(leader) = &self.role else { return None };
-        let terms = log_lease(&self.settings.timing)?;
+        let options = log_lease(&self.settings.timing)?;
         let created = self.created(self.commit)?.get();
-        let lease = u64::try_from(terms.lease().as_nanos()).unwrap_or(u64::MAX);
+        let lease = u64::try_from(options.lease().as_nanos()).unwrap_or(u64::MAX);
         let young = now.wall?.latest < created.saturating_add(lease);
         let limbo = Limbo { first: self.commit.next(), last: leader.first_of_term.previous() };
-        (young && self.commit < leader.first_of_term && leader.offered.is_none()).then_some(limbo)
+        (young && self.commit < leader.first_of_term && leader.timeout_now_sent.is_none()).then_some(limbo)
     }
 }

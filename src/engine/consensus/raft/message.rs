@@ -1,8 +1,7 @@
-//! What replicas of one group say to each other.
+//! The Raft RPCs, as one-way messages between the replicas of a group.
 //!
-//! Messages carry log metadata only. For an [`Append`] that leaves, the embedder gathers the
-//! payloads of its range from the log; for one that arrives, it keeps them under a
-//! [`PayloadId`](super::PayloadId) until the outputs are drained, or longer where one of these names it.
+//! Messages carry only log metadata. For an outgoing [`Append`] the embedder reads the payloads from the log. For an incoming one
+//! it keeps them under a [`PayloadId`](super::PayloadId) until the outputs are drained, or longer if an output refers to it.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::{fmt, num::NonZeroU64, ops::Deref, time::Duration};
@@ -18,115 +17,113 @@ use super::{
 /// One message between two replicas of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Message {
-    /// Who says it.
+    /// The sender.
     pub from: ReplicaId,
-    /// To whom.
+    /// The recipient.
     pub to: ReplicaId,
     /// The sender's current term.
     pub term: Term,
-    /// What is said.
+    /// The request or reply.
     pub body: Body,
 }
 
-// Messages are copied from queue to queue: up to this size compilers do it in place.
+// Messages move from queue to queue, and compilers inline copies up to this size.
 const _: () = assert!(size_of::<Message>() <= 128);
 
-/// What is said.
+/// The request or reply in a [`Message`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Body {
-    /// A candidate asks for a vote, or whether it would get one.
+    /// A candidate requests a vote or a pre-vote.
     RequestVote(RequestVote),
-    /// The answer to a [`RequestVote`].
+    /// The reply to a [`RequestVote`].
     RequestVoteReply(RequestVoteReply),
-    /// A leader extends a follower's log.
+    /// AppendEntries: a leader replicates entries to a follower.
     Append(Append),
-    /// The answer to an [`Append`], given once what it accepts is durable.
+    /// The reply to an [`Append`]. An acceptance is sent only once the entries are durable.
     AppendReply(AppendReply),
-    /// A leader is alive and asks whether it still leads.
+    /// A leader maintains and confirms its leadership.
     Heartbeat(Heartbeat),
-    /// The answer to a [`Heartbeat`].
+    /// The reply to a [`Heartbeat`].
     HeartbeatReply(HeartbeatReply),
-    /// A chunk of a snapshot.
+    /// InstallSnapshot: one chunk of a snapshot.
     SnapshotChunk(Box<SnapshotChunk>),
-    /// A leader tells a witness where the log begins. That is all the state it needs.
+    /// InstallSnapshot for a witness, which needs only the snapshot's metadata.
     LogStart(Box<SnapshotMeta>),
-    /// How much of a snapshot has arrived.
+    /// The reply to a [`SnapshotChunk`].
     SnapshotReply(SnapshotReply),
-    /// A leader and one of its followers, which is to send another one the state in its place.
+    /// A leader delegates a snapshot transfer to a follower, or that follower replies.
     Delegate(Box<Delegate>),
-    /// A leader wants a voter to take over.
+    /// A leader transfers leadership to a voter.
     TimeoutNow(TimeoutNow),
-    /// A follower wants to read.
+    /// A follower requests a read index.
     ReadIndex(ReadIndex),
-    /// The answer to a [`ReadIndex`].
+    /// The reply to a [`ReadIndex`].
     ReadIndexReply(ReadIndexReply),
 }
 
-/// Whether a ballot counts.
+/// The phase of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum VoteKind {
-    /// A pre-vote (Raft thesis, section 9.6): changes nobody's term or vote.
+    /// A pre-vote (Raft thesis, section 9.6), which changes no replica's term or vote.
     PreVote,
-    /// The election itself.
+    /// The real vote.
     Vote,
 }
 
-/// Why a candidate stands.
+/// Why a candidate campaigns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CampaignReason {
-    /// It has not heard of a leader for too long.
+    /// The candidate has no leader, usually because its election timeout elapsed.
     LeaderLost,
-    /// The leader wants it to take over: voters that have a leader listen, too.
+    /// The leader sent [`TimeoutNow`]. Voters consider the request even if they have a live leader.
     Transfer,
 }
 
-/// A candidate asks for a vote (Raft paper, figure 2: RequestVote).
+/// A candidate requests a vote (Raft paper, figure 2: RequestVote).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestVote {
-    /// Whether it counts.
+    /// Pre-vote or real vote.
     pub ballot: VoteKind,
-    /// The term the candidate would lead: its own for a real ballot, one more for a pre-vote.
+    /// The term that the candidate would lead: its current term for a real vote, the next one for a pre-vote.
     pub campaign_term: Term,
-    /// The last entry of the candidate's log.
+    /// The candidate's last entry (`lastLogIndex`, `lastLogTerm`).
     pub last: Position,
-    /// Why it stands. A pre-vote is never asked for by a leader.
+    /// Why the candidate campaigns. A leadership transfer has no pre-vote.
     pub reason: CampaignReason,
 }
 
-/// The answer to a [`RequestVote`].
+/// The reply to a [`RequestVote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestVoteReply {
-    /// The ballot answered.
+    /// The kind of the request.
     pub ballot: VoteKind,
-    /// The campaign answered: a reply to an earlier one counts for nothing.
+    /// The request's campaign term. The candidate ignores replies to an earlier campaign.
     pub campaign_term: Term,
-    /// Whether the vote is given.
+    /// Whether the vote is granted (`voteGranted`).
     pub granted: bool,
 }
 
-/// A leader extends a follower's log (Raft paper, figure 2: AppendEntries).
+/// A leader replicates entries to a follower (Raft paper, figure 2: AppendEntries).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Append {
-    /// The entry just before the first one sent.
+    /// The entry that precedes `entries`, for the consistency check (`prevLogIndex`, `prevLogTerm`).
     pub prev: Position,
-    /// The entries sent; none where the message only probes.
+    /// The entries, which a probe may lack.
     pub entries: EntryRange,
-    /// Configurations among the entries, in order. Left empty by the core when it sends: the
-    /// embedder decodes them from the payloads when it receives.
+    /// The configuration entries among them, in order. The sending core leaves this empty, and the receiving embedder decodes it
+    /// from the payloads.
     pub configurations: Configurations,
-    /// The leader's commit index.
+    /// The leader's commit index (`leaderCommit`).
     pub commit: Index,
-    /// The leader's read round at the time of sending.
+    /// The leader's current heartbeat round.
     pub round: Round,
-    /// The last of the entries was certainly not created before: unix nanoseconds, where the log is the lease and its
-    /// leader knows bounds of wall time.
+    /// A lower bound on the last entry's creation time, in Unix nanoseconds. Set if the log is the lease and wall time is bounded.
     pub created: Option<NonZeroU64>,
-    /// To a witness: the embedder leaves out the payloads of all entries but configurations.
+    /// Set for a witness: the embedder omits all payloads except configurations.
     pub without_payloads: bool,
 }
 
-/// Configurations among the entries of a message. Nearly always there are none, and a message that is copied often is
-/// small then.
+/// The configuration entries of an [`Append`]. There are rarely any, so they are boxed to keep the message small.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 #[expect(clippy::box_collection, reason = "a single word")]
 pub struct Configurations(Option<Box<Vec<ConfigurationEntry>>>);
@@ -146,12 +143,12 @@ impl From<Vec<ConfigurationEntry>> for Configurations {
     }
 }
 
-/// A range of entries by their metadata. Empty where `runs` is.
+/// The metadata of consecutive entries. Empty if `runs` is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct EntryRange {
     /// Index of the first entry.
     pub first: Index,
-    /// Payload bytes of all of them, at most: the core counts whole runs.
+    /// An upper bound on their payload bytes: the core counts whole runs.
     pub bytes: u64,
     /// The terms of the entries; the last run ends at the last entry.
     pub runs: TermRuns,
@@ -170,32 +167,32 @@ impl EntryRange {
         self.runs.last()
     }
 
-    /// How many entries.
+    /// The number of entries.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.last().map_or(0, |last| last.index.0 + 1 - self.first.0)
     }
 }
 
-/// The answer to an [`Append`].
+/// The reply to an [`Append`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AppendReply {
-    /// What became of it.
+    /// Acceptance or rejection (`success`).
     pub outcome: AppendOutcome,
-    /// The round of the message answered.
+    /// The latest round that the follower has seen.
     pub round: Round,
 }
 
-/// What became of an [`Append`].
+/// The result of an [`Append`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AppendOutcome {
-    /// Every entry up to this index equals the leader's and is durable at the follower.
+    /// The follower's log matches the leader's up to this index, and is durable that far.
     Accepted(Index),
-    /// The follower does not hold the entry before the first one sent.
+    /// The consistency check failed: the follower's log does not contain [`Append::prev`].
     Rejected {
-        /// The index that did not match: tells which message is answered.
+        /// The index that did not match, which identifies the rejected append.
         prev: Index,
-        /// The follower's last entry that may match: not above `prev`, of no later term.
+        /// The follower's last entry that may match: at or before `prev`, and of no later term. The leader backtracks to it.
         hint: Position,
     },
 }
@@ -209,111 +206,111 @@ impl fmt::Debug for AppendOutcome {
     }
 }
 
-/// A leader is alive. Coalesced per peer by `multiraft`.
+/// The periodic empty AppendEntries of the paper, without a consistency check. `multiraft` coalesces heartbeats per peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
     /// The leader's commit index.
     pub commit: Index,
-    /// The read round this heartbeat confirms.
+    /// The round that this heartbeat begins.
     pub round: Round,
-    /// The last index sent to this follower: one that holds less has lost a message.
+    /// The last index sent to this follower. A follower that holds less has missed a message.
     pub sent: Index,
-    /// How much longer than usual the silence after this heartbeat will be: zero unless the group hibernates.
+    /// The extra delay before the next heartbeat: zero unless the group hibernates.
     pub silence: Duration,
-    /// What the leader asks for, where it keeps a lease.
+    /// The lease promise that the leader requests, if it maintains a lease.
     pub promise: Option<Promise>,
 }
 
-/// The answer to a [`Heartbeat`].
+/// The reply to a [`Heartbeat`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HeartbeatReply {
     /// The round confirmed.
     pub round: Round,
-    /// The last index known to equal the leader's, durable or not; none while nothing is verified.
+    /// The last index known to match the leader's log, durable or not. `None` until an append or a snapshot has established one.
     pub verified: Option<Index>,
-    /// Whether the promise that the heartbeat asked for was given.
+    /// Whether the follower gave the requested lease promise.
     pub promised: bool,
 }
 
-/// A chunk of a snapshot.
+/// A chunk of a snapshot (Raft paper, figure 13: InstallSnapshot).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SnapshotChunk {
-    /// The snapshot it is part of.
+    /// The snapshot that the chunk belongs to.
     pub snapshot: SnapshotDescriptor,
-    /// Where the part begins.
+    /// The chunk's byte offset in the snapshot.
     pub offset: u64,
-    /// How long it is.
+    /// The chunk's length in bytes.
     pub length: u64,
-    /// A follower sends it in the leader's place: that proves nothing about who leads.
+    /// Whether a follower sends the chunk on the leader's behalf. The recipient must not take that sender for the leader.
     pub delegated: bool,
 }
 
 impl SnapshotChunk {
-    /// Where it ends.
+    /// The offset just past the chunk.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.offset.saturating_add(self.length)
     }
 }
 
-/// How a follower sends another one the state, so that the leader need not.
+/// The messages by which a leader has one follower send a snapshot to another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Delegate {
-    /// The leader wants a snapshot to be ready, at any index from this one on.
+    /// The leader asks the delegate to have a snapshot ready.
     Prepare {
-        /// The first index that is of use.
+        /// The lowest acceptable snapshot index.
         at_least: Index,
     },
-    /// The follower's answer: the snapshot it has, or that it can have none.
+    /// The delegate replies with its snapshot, or with `None` if it cannot provide one.
     Ready(Option<BuiltSnapshot>),
-    /// The leader wants a part of it sent.
+    /// The leader asks the delegate to send a chunk.
     Send {
-        /// To whom.
+        /// The chunk's recipient.
         to: ReplicaId,
-        /// The part, under the name that the follower gave to the snapshot.
+        /// The chunk, under the delegate's id for the snapshot.
         chunk: Box<SnapshotChunk>,
     },
 }
 
-/// How much of a snapshot has arrived.
+/// A follower reports how much of a snapshot it has stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SnapshotReply {
-    /// The snapshot's place in the log.
+    /// The snapshot's last included entry.
     pub position: Position,
     /// Every byte before this one is stored.
     pub next_offset: u64,
 }
 
-/// A leader wants a voter to stand for election at once (thesis, section 3.10: TimeoutNow).
+/// A leader tells a voter to start an election at once (thesis, section 3.10: TimeoutNow).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TimeoutNow {
-    /// The leader's last entry: one whose log ends elsewhere lets it be.
+    /// The leader's last entry. A voter whose log ends elsewhere ignores the message.
     pub last: Position,
 }
 
-/// Names a question of a follower to its leader. No two have the same name.
+/// Identifies a follower's [`ReadIndex`] request, uniquely across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReadIndexId {
-    /// The life of the follower's process.
+    /// The follower's incarnation.
     pub boot: BootEpoch,
-    /// Its place among the questions of that life.
+    /// The request's sequence number within that incarnation.
     pub number: u64,
 }
 
-/// A follower asks at which index linearizable reads may be served.
+/// A follower asks the leader for an index at which it may serve linearizable reads (thesis, section 6.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReadIndex {
-    /// The question.
+    /// The request's id.
     pub question: ReadIndexId,
-    /// What the answer may rest on.
+    /// How the leader may confirm its leadership.
     pub mode: ReadMode,
 }
 
-/// The answer to a [`ReadIndex`].
+/// The reply to a [`ReadIndex`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReadIndexReply {
-    /// The question answered.
+    /// The request's id.
     pub question: ReadIndexId,
-    /// The index; none where the one who was asked does not lead, or takes no more reads now.
+    /// The read index, or `None` if the sender is not the leader or has too many reads waiting.
     pub index: Option<Index>,
 }

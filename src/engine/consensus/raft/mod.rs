@@ -1,26 +1,24 @@
 //! One replica of one Raft group, as a pure state machine.
 //!
-//! Inputs go in, outputs come out; there is no clock, no randomness, no file, no socket and no
-//! thread inside, and the core never sees a payload byte: it works on the log's metadata.
-//! Everything about ordering and durability is decided here.
+//! The core is sans-IO: it has no clock, randomness, file, socket or thread. It works on the log's metadata and never sees a
+//! payload byte. It makes every decision about ordering and durability.
 //!
-//! This is the low-level interface, for programs with a log or a wire format of their own. **Others start at
-//! `host`**, which follows all rules of this page.
+//! This is the low-level interface, for programs with a log or a wire format of their own. **Most programs should use `host`**,
+//! which follows all rules of this page.
 //!
 //! # The contract
 //!
 //! > **After every [`Replica::handle`], drain [`Replica::poll_output`] to `None` before the next `handle`;
 //! > carry out each write durably before you feed back its [`Input::Persisted`].**
 //!
-//! There is no other ordering rule. Messages that are emitted may be sent at once, in any order, or be lost, even
-//! before the writes that were emitted with them are done: what must wait for a write is not emitted before. Writes are
-//! carried out in the order in which they are emitted.
+//! There is no other ordering rule. Emitted messages may be sent at once, reordered or lost, even before the writes that were
+//! emitted with them finish: the core holds back any message that depends on a write. Carry out writes in the order of emission.
 //!
 //! # The loop of an embedder
 //!
-//! 1. Start: [`Replica::recover`] from what the disk holds.
+//! 1. [`Replica::recover`] from the persistent state.
 //! 2. Wait for a message, a request, a completion, or [`Replica::deadline`].
-//! 3. [`Replica::handle`] it, with the time it is.
+//! 3. [`Replica::handle`] it, with the current time.
 //! 4. Drain [`Replica::poll_output`]: begin writes, send messages, apply what is committed.
 //! 5. When a write is durable, feed back [`Input::Persisted`]; when entries are applied,
 //!    [`Input::Applied`].
@@ -31,60 +29,71 @@
 //!
 //! # Defaults
 //!
-//! [`Settings::new`] gives a voter that sends heartbeats every 100 ms and stands for election after 600 to 1,200 ms without
-//! a leader ([`Timing`]); reads are confirmed by a majority, because nothing is known of the clocks. [`Limits`] are those of
-//! [`kotoba_base::limits`].
+//! [`Settings::new`] configures a voter with a heartbeat interval of 100 ms and an election timeout of 600 to 1,200 ms
+//! ([`Timing`]). Reads use ReadIndex, which assumes nothing about clocks. [`Limits`] are those of [`kotoba_base::limits`].
 //!
 //! # What to do when
 //!
 //! | when | do | because |
 //! |---|---|---|
-//! | a group is founded | start every founder from the same [`Restored::founder`] | they agree on who decides before anybody leads |
-//! | a replica joins | start it from `Restored::default()` and have the leader add it as a learner | it is sent the state or the log, whichever is there |
-//! | a member was removed | when [`Status`] of the leader tells a committed configuration without it, stop it and delete its log; never use its id again | it may not hear of its removal itself, and may be needed until then |
-//! | an [`Append`] arrives | decode the configurations among its entries into [`Append::configurations`] | members count from the moment their entry is in the log; left out, the change is lost here |
-//! | an [`Append`] leaves | send the payloads of its range along, read from the log; where they are gone, [`Input::GatherFailed`] | the core never sees them |
+//! | a group is bootstrapped | start every initial voter from the same [`Restored::founder`] | they must agree on the configuration before the first election |
+//! | a replica joins | start it from `Restored::default()` and have the leader add it as a learner | the leader sends it a snapshot or the log |
+//! | a member was removed | once the leader's [`Status`] shows a committed configuration without it, stop it and delete its log; never use its id again | it may never learn of its removal, and may be needed until then |
+//! | an [`Append`] arrives | decode the configurations among its entries into [`Append::configurations`] | a configuration takes effect when it is appended, and this replica would miss it |
+//! | an [`Append`] leaves | attach the payloads of its range from the log; if they are gone, report [`Input::GatherFailed`] | the core never sees them |
 //! | an input had a [`PayloadId`] | keep its bytes until the outputs are drained, and those that an output names until that output is done | nothing refers to them later |
-//! | [`WritePlan::install`] is there | flush the snapshot that arrived, then the log's write, then replace the state machine's state by it, durably; only then `Persisted` | the log no longer holds what the old state lacks |
+//! | [`WritePlan::install`] is set | flush the received snapshot, then the log write, then durably restore the state machine from it; only then report `Persisted` | the log no longer holds what the old state lacks |
 //! | a snapshot was installed | serve the reads that wait for its index, and end the proposals up to it with an unknown outcome | no [`Output::Commit`] names its entries |
-//! | a replica restarts | set [`Restored::applied`] to the state machine's own position (`GroupLog::open_at`) | or a state behind the purged log goes unnoticed |
-//! | a crash came between the two | install it again at the start, before `recover` | else there is [`RecoverError::StateBehindLog`] |
-//! | [`Output::Purge`] | cut the log off there, and keep its [`SnapshotMeta`] | it is [`Restored::start`] at the next start |
-//! | the state is durable up to an entry | [`Input::Compact`] | or the log grows for ever |
-//! | a snapshot is built | let its bytes depend on nothing but the state at its index, or check the whole when it has arrived and say [`Input::SnapshotDamaged`] | another replica may go on where its sender stopped |
-//! | a snapshot was built | keep it until the next one is; for a part that cannot be read, [`Input::GatherFailed`] with the snapshot's index | the leader asks for parts by its name, for itself or for others |
-//! | the disk has lost the bytes of some entries, and nothing else | [`Replica::recover_lacking`]; write entries that are in the log already in the place of those, if they have their checksums | others have them |
-//! | a proposal was appended | when [`Output::Commit`] reaches its last entry, compare that entry's term (`GroupLog::term_at`) | another leader may have put something else there; nobody says so |
-//! | storage has written when it returns | [`Replica::written`], while outputs are still drained | it costs less than an input |
-//! | a connection closes | [`Input::Unreachable`] | a dead leader is replaced before its time-out |
+//! | a replica restarts | set [`Restored::applied`] to the state machine's own position (`GroupLog::open_at`) | otherwise a state machine that lags the purged log goes unnoticed |
+//! | a crash came between an installation's log write and the restore | restore again before `recover` | otherwise it fails with [`RecoverError::StateBehindLog`] |
+//! | [`Output::Purge`] | discard the log up to there, and keep the [`SnapshotMeta`] | it is [`Restored::start`] at the next start |
+//! | the state machine is durable up to an entry | [`Input::Compact`] | otherwise the log grows forever |
+//! | a snapshot is built | make its bytes a function of the state at its index, or verify it on arrival and report [`Input::SnapshotDamaged`] | another sender may resume the transfer |
+//! | a snapshot was built | keep it until the next one is; for an unreadable chunk, report [`Input::GatherFailed`] with the snapshot's index | the leader refers to its chunks by snapshot id |
+//! | only the payloads of some entries are corrupt | [`Replica::recover_lacking`]; when a write repeats such entries, replace them if the checksums match | other replicas have copies |
+//! | a proposal was appended | when [`Output::Commit`] reaches its last entry, compare that entry's term (`GroupLog::term_at`) | a later leader may have overwritten it, and no output reports that |
+//! | storage is synchronous | [`Replica::written`], while outputs are still drained | it costs less than an input |
+//! | a connection closes | [`Input::Unreachable`] | a dead leader is replaced before the election timeout |
+//!
+//! # Names in the Raft paper
+//!
+//! | figures 2 and 13 | here |
+//! |---|---|
+//! | `currentTerm`, `votedFor` | [`HardState`] |
+//! | `commitIndex`, `lastApplied` | [`Status::commit`], [`Status::applied`] |
+//! | `nextIndex[]`, `matchIndex[]` | `next` and `matched` in `progress` |
+//! | RequestVote | [`RequestVote`] |
+//! | AppendEntries | [`Append`], and [`Heartbeat`] for the periodic empty one |
+//! | InstallSnapshot | [`SnapshotChunk`] |
+//!
+//! "Paper" is Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm*. "Thesis" is Ongaro, *Consensus: Bridging
+//! Theory and Practice*.
 //!
 //! # Where to read
 //!
-//! These files are private, and each is to be read from top to bottom:
+//! These modules are private. Basic Raft ends with `durability`, and the rest extends or supports it.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `contract` | inputs and outputs |
-//! | `message` | what replicas say to each other |
-//! | `replica` | state, restart, dispatch |
-//! | `role`, `transition` | the roles, and every change between them |
-//! | `receive` | what of a message may be believed |
-//! | `election` | votes |
-//! | `transfer` | handing leadership over |
-//! | `lead`, `follow` | the two sides of replication |
-//! | `progress` | what a leader knows of a follower |
-//! | `hibernation` | groups that have nothing to do |
-//! | `repair` | entries whose bytes are lost here, and not elsewhere |
-//! | `durability` | writes under way, and what waits for them |
-//! | `read`, `read_remote` | linearizable reads: by rounds, at followers |
-//! | `lease`, `log_lease` | linearizable reads without asking: by promises, by the age of the log |
-//! | `reconfigure`, `configuration`, `quorum` | members and majorities |
-//! | `snapshot`, `snapshot_send`, `snapshot_receive`, `compaction` | state instead of log |
-//! | `witness` | voters that hold which entries there are, not what is in them |
-//! | `log` | which entry has which term |
-//! | `limits` | how much is under way at once |
-//! | `invariants` | what must always hold |
-//! | `abstraction` | a replica without its history, for a model checker (feature `model`) |
+//! | `contract`, `message` | inputs, outputs and RPCs |
+//! | `replica` | state, recovery, dispatch |
+//! | `role`, `transition` | the roles, and the transitions between them |
+//! | `receive` | message validation and the term rules |
+//! | `election` | leader election and pre-vote |
+//! | `lead`, `follow` | log replication and commitment |
+//! | `log`, `progress` | the log's terms; the leader's view of each follower |
+//! | `durability` | asynchronous writes, and the messages that wait for them |
+//! | `reconfigure`, `configuration`, `quorum` | membership changes and quorums |
+//! | `compaction`, `snapshot`, `snapshot_send`, `snapshot_receive`, `delegate` | log compaction and snapshots |
+//! | `read`, `read_remote` | ReadIndex, at the leader and at followers |
+//! | `lease`, `log_lease` | lease reads |
+//! | `transfer` | leadership transfer |
+//! | `hibernation` | quiescing idle groups |
+//! | `repair` | refetching corrupt entries |
+//! | `witness` | voters that store no payloads |
+//! | `limits` | flow control limits |
+//! | `invariants` | the safety assertions |
+//! | `abstraction` | state abstraction for a model checker (feature `model`) |
 
 #[cfg(feature = "model")]
 mod abstraction;

@@ -1,18 +1,18 @@
-//! What a replica wants done, until its embedder has taken it.
+//! The queue of outputs that the embedder has not polled yet.
 
 use alloc::vec::Vec;
 use core::{iter::once_with, mem};
 
 use super::{contract::Output, types::Index};
 
-/// Stands in the place of an output that was taken.
+/// The placeholder for an output that was taken.
 const TAKEN: Output = Output::Commit(Index::ZERO);
 
-/// A queue that is filled, then drained. Outputs are large, and a ring costs more than they take to make.
+/// A queue that is filled and then drained. Outputs are large, and a ring buffer would cost more than constructing them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Outputs {
     all: Vec<Output>,
-    /// So many were taken. Zero again when all are.
+    /// How many outputs were taken. Reset to zero once all are.
     taken: usize,
 }
 
@@ -21,7 +21,7 @@ impl Outputs {
         self.all.push(output);
     }
 
-    /// For those that every entry causes: made where it will lie, it is not copied.
+    /// Constructs the output in place, which saves a copy on the per-entry path.
     #[inline]
     pub(super) fn make(&mut self, output: impl FnOnce() -> Output) {
         self.all.extend(once_with(output));
@@ -66,7 +66,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn they_are_a_queue_and_leave_no_trace(steps in proptest::collection::vec(0_u8..8, 0..100)) {
+        fn behaves_like_a_queue_and_resets_when_empty(steps in proptest::collection::vec(0_u8..8, 0..100)) {
             let (mut outputs, mut twin) = (Outputs::default(), VecDeque::new());
             for (step, index) in steps.into_iter().zip(1..) {
                 match step {

@@ -1,4 +1,4 @@
-//! What a leader knows of one follower.
+//! The leader's replication state for one follower, like etcd's `Progress`.
 //!
 //! ```text
 //!              accepted                         behind the purged log
@@ -10,7 +10,7 @@
 //!       └─────────── behind the purged log ──────────────────────▲  accepted at the snapshot
 //! ```
 //! *Probe* sends one message at a time until the logs are known to match; *Replicate* streams
-//! within a window; *Snapshot* sends the state in chunks.
+//! within a window; *Snapshot* sends a snapshot in chunks.
 
 use alloc::{boxed::Box, collections::VecDeque};
 
@@ -20,98 +20,96 @@ use super::{
     types::{Index, Instant, ReplicaId, Round},
 };
 
-/// What a leader knows of one follower.
+/// The leader's replication state for one follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Progress {
-    /// It is a witness.
     pub(super) witness: bool,
-    /// Every entry up to here equals the leader's and is durable there.
+    /// `matchIndex`: the follower's log matches the leader's up to here, and is durable that far.
     pub(super) matched: Index,
-    /// The leader's round when that last rose. Who had not heard of a later one when it refused an entry may have got it
-    /// since.
+    /// The leader's round when `matched` last rose. A rejection from this round or an earlier one may predate that acknowledgement.
     pub(super) matched_in: Round,
-    /// What it acknowledged before it heard of this round, its disk has lost.
+    /// Acknowledgements from before this round are ignored, because the follower's disk has lost entries since.
     pub(super) trusted_from: Round,
-    /// The next entry to send.
+    /// `nextIndex`: the next entry to send.
     pub(super) next: Index,
     /// How entries are sent.
     pub(super) stage: Stage,
-    /// When the follower was last heard of in this term.
-    pub(super) heard: Instant,
+    /// When the follower last responded in this term.
+    pub(super) last_heard: Instant,
     /// The latest round it confirmed.
     pub(super) round: Round,
-    /// The round in which it last refused an entry of a stream, so that all behind it was sent again.
+    /// The round in which a rejection last made the leader rewind the pipeline.
     pub(super) rewound: Round,
-    /// When the latest round began in which it promised to help elect nobody.
+    /// The start of the latest round in which it gave a lease promise.
     pub(super) promised: Option<Instant>,
     /// The last index sent when the latest heartbeat left.
     pub(super) sent_at_heartbeat: Index,
-    /// What it held at the last heartbeat, where that was less than it had been sent.
+    /// Its verified index at the last heartbeat, if that was below `sent_at_heartbeat`.
     pub(super) behind_at_heartbeat: Option<Index>,
-    /// It was to send another follower the state and did not. It is not asked again in this term.
-    pub(super) no_delegate: bool,
+    /// It failed as a snapshot delegate, and is not chosen again in this term.
+    pub(super) delegation_failed: bool,
 }
 
 /// How entries are sent to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub(super) enum Stage {
-    /// One message at a time, and the round in which the one whose answer is awaited was sent.
+    /// One append at a time. `waiting` is the round of the probe in flight.
     Probe { waiting: Option<Round> },
-    /// As many as the window allows.
+    /// Pipelined appends, as many as the window allows.
     Replicate { inflight: Window },
-    /// The state instead of the log.
-    Snapshot(Box<Sending>),
+    /// A snapshot, because the next entry is purged.
+    Snapshot(Box<SnapshotTransfer>),
 }
 
-/// A snapshot on its way to a follower. Without a snapshot yet, it waits for one to be built.
+/// A snapshot transfer to a follower. `snapshot` is `None` while one is being built.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Sending {
+pub(super) struct SnapshotTransfer {
     pub(super) snapshot: Option<SnapshotDescriptor>,
-    /// The follower that sends it, where the leader need not.
-    pub(super) by: Option<ReplicaId>,
-    /// Every byte before this one is stored there.
+    /// The follower that sends the chunks on the leader's behalf.
+    pub(super) delegate: Option<ReplicaId>,
+    /// The recipient has stored every byte before this one.
     pub(super) acknowledged: u64,
     /// Every byte before this one was sent.
     pub(super) sent: u64,
-    /// Up to here bytes may be on their way twice: answers that bring nothing new are no sign of a loss.
+    /// Bytes before this one may be in flight twice, so duplicate replies do not indicate a loss.
     pub(super) sent_twice: u64,
-    /// When `acknowledged` last moved, or sending last began again.
-    pub(super) moved: Instant,
-    /// When an answer last made sending begin again.
-    pub(super) begun: Instant,
-    /// How often patience with it was doubled: parts on a slow way are not sent again while they travel.
+    /// When `acknowledged` last advanced, or the transfer was last rewound.
+    pub(super) last_progress: Instant,
+    /// When a reply last caused a rewind.
+    pub(super) last_rewind: Instant,
+    /// How often the retransmission timeout was doubled, so that chunks on a slow link are not resent while in transit.
     pub(super) doublings: u32,
     /// The index of a snapshot whose delegate was given up. The follower may be installing it, until it acknowledges a chunk of this one.
     pub(super) abandoned: Option<Index>,
 }
 
-impl Sending {
-    /// Without a snapshot: one is still to be found.
-    pub(super) fn nothing(now: Instant) -> Self {
-        Self::of(None, None, now)
+impl SnapshotTransfer {
+    /// A transfer whose snapshot is still to be found.
+    pub(super) fn pending(now: Instant) -> Self {
+        Self::new(None, None, now)
     }
 
-    pub(super) fn of(snapshot: Option<SnapshotDescriptor>, by: Option<ReplicaId>, now: Instant) -> Self {
+    pub(super) fn new(snapshot: Option<SnapshotDescriptor>, delegate: Option<ReplicaId>, now: Instant) -> Self {
         Self {
             snapshot,
-            by,
+            delegate,
             acknowledged: 0,
             sent: 0,
             sent_twice: 0,
-            moved: now,
-            begun: now,
+            last_progress: now,
+            last_rewind: now,
             doublings: 0,
             abandoned: None,
         }
     }
 
-    /// Whether it is a snapshot at `index` that is sent.
+    /// Whether the snapshot being sent is at `index`.
     pub(super) fn is_at(&self, index: Index) -> bool {
         self.snapshot.as_ref().is_some_and(|snapshot| snapshot.meta.position.index == index)
     }
 
-    /// Goes back to `offset`: everything behind it is to be sent again.
+    /// Rewinds to `offset`, so that everything from there on is resent.
     pub(super) fn send_again_from(&mut self, offset: u64) {
         self.sent_twice = self.sent_twice.max(self.sent);
         self.sent = offset;
@@ -119,7 +117,7 @@ impl Sending {
 }
 
 impl Progress {
-    /// Of a follower nothing is known of, heard of at `now` so that it has a time-out's grace.
+    /// The progress of a follower whose log is unknown. It counts as heard from at `now`, which gives it one timeout to respond.
     pub(super) fn unknown(witness: bool, next: Index, now: Instant) -> Self {
         Self {
             witness,
@@ -128,38 +126,36 @@ impl Progress {
             trusted_from: Round(0),
             next,
             stage: Stage::Probe { waiting: None },
-            heard: now,
+            last_heard: now,
             round: Round(0),
             rewound: Round(0),
             promised: None,
             sent_at_heartbeat: Index::ZERO,
             behind_at_heartbeat: None,
-            no_delegate: false,
+            delegation_failed: false,
         }
     }
 
-    /// Whether it is sent the state instead of the log.
-    pub(super) fn is_sent_a_state(&self) -> bool {
+    pub(super) fn is_receiving_snapshot(&self) -> bool {
         matches!(self.stage, Stage::Snapshot(_))
     }
 
-    /// Its disk has lost what it had acknowledged behind `kept`. It counts for none of that any more, also where an
-    /// acknowledgement is still on its way: only one who has heard of `round`, which is still to begin, speaks of now.
-    pub(super) fn has_lost(&mut self, kept: Index, round: Round) {
+    /// Records that the follower has lost acknowledged entries after `kept`. Acknowledgements of them may still be in flight, so
+    /// only replies from `round` on, which has yet to start, are trusted.
+    pub(super) fn record_loss(&mut self, kept: Index, round: Round) {
         self.matched = self.matched.min(kept);
         self.trusted_from = round;
     }
 
-    /// Goes back to one message at a time, beginning behind what is known to match. Returns the
-    /// whole window.
+    /// Falls back to probing at `next`, and discards the in-flight window.
     pub(super) fn probe_from(&mut self, next: Index) {
-        assert!(next > self.matched, "what is matched is never sent again");
+        assert!(next > self.matched, "the next index exceeds the match index");
         self.next = next;
         self.stage = Stage::Probe { waiting: None };
     }
 }
 
-/// What is sent and not yet answered, bounded by messages and bytes.
+/// A sliding window of unacknowledged messages, bounded by count and by bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Window {
     messages: VecDeque<(Index, u64)>,
@@ -167,22 +163,20 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Whether another message may leave.
+    /// Whether another message may be sent.
     pub(super) fn has_room(&self, limits: &Limits) -> bool {
         self.messages.len() < limits.inflight_messages && self.bytes < limits.inflight_bytes
     }
 
-    /// Messages in it.
     pub(super) fn messages(&self) -> usize {
         self.messages.len()
     }
 
-    /// Payload bytes in it.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Forgets what is in it.
+    /// Empties the window.
     #[cfg(feature = "model")]
     pub(super) fn forget(&mut self) {
         *self = Self::default();
@@ -194,7 +188,7 @@ impl Window {
         self.bytes += bytes;
     }
 
-    /// Returns the room of everything up to `index`.
+    /// Frees the messages that end at or before `index`.
     pub(super) fn free_to(&mut self, index: Index) {
         while let Some(&(last, bytes)) = self.messages.front() {
             if last > index || mutant!(InflightWindowNeverFreed) {

@@ -1,4 +1,5 @@
-//! Majorities (Raft paper, section 5; joint ones: thesis, section 4.3).
+//! Quorum arithmetic (Raft paper, section 5). A joint configuration has two *halves*, the new and the old voters, and a quorum is a
+//! majority of each (thesis, section 4.3).
 
 use alloc::vec::Vec;
 
@@ -9,7 +10,7 @@ use super::{configuration::Configuration, role::Vote, types::ReplicaId};
 /// Whether an election is decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Election {
-    /// A majority of each half said yes.
+    /// A majority of each half granted its vote.
     Won,
     /// Some half can no longer reach a majority.
     Lost,
@@ -17,7 +18,7 @@ pub(super) enum Election {
     Open,
 }
 
-/// The greatest value that a majority of each half has reached.
+/// The greatest value that a quorum has reached. For match indexes, that is the candidate for the commit index.
 pub(super) fn agreed<T: Ord + Copy + Default>(
     configuration: &Configuration,
     value_of: impl Fn(ReplicaId) -> T,
@@ -52,11 +53,11 @@ fn reached_by_majority<T: Ord + Copy + Default>(half: &[ReplicaId], value_of: im
     }
 }
 
-/// As many voters as nearly all groups have at most: a larger table costs more than what is looked up in it.
+/// Nearly all groups have at most this many voters. Initializing a larger array would cost more than sorting them.
 const FEW: usize = 8;
 
-/// The greatest value that so many full replicas, or all there are, have reached of each half in which witnesses
-/// vote. Nothing where none do.
+/// The greatest value that `copies` full replicas, or all if there are fewer, have reached in each half that has a witness. `None`
+/// if no half has one.
 pub(super) fn copied<T: Ord + Copy + Default>(
     configuration: &Configuration,
     copies: usize,
@@ -73,7 +74,7 @@ pub(super) fn copied<T: Ord + Copy + Default>(
     reached.min()
 }
 
-/// The greatest value that `needed` of these replicas, `MOST` at most, have reached.
+/// The greatest value that `needed` of these replicas have reached. There are at most `MOST` replicas.
 #[inline(never)]
 fn reached_by<const MOST: usize, T: Ord + Copy + Default>(
     replicas: impl Iterator<Item = ReplicaId>,
@@ -97,12 +98,12 @@ fn reached_by<const MOST: usize, T: Ord + Copy + Default>(
     ascending[count - needed]
 }
 
-/// How many of these voters decide.
+/// The size of a majority of `voters`.
 pub(super) fn majority(voters: usize) -> usize {
     if mutant!(HalfCountsAsMajority) { voters.div_ceil(2) } else { voters / 2 + 1 }
 }
 
-/// How an election stands. `vote_of` tells a voter's answer, where it gave one.
+/// Tallies an election. `vote_of` returns a voter's reply, if it has replied.
 pub(super) fn election(
     configuration: &Configuration,
     vote_of: impl Fn(ReplicaId) -> Option<Vote>,

@@ -1,9 +1,9 @@
-//! Linearizable reads without log entries (thesis, section 6.4).
+//! ReadIndex: linearizable reads without log entries (thesis, section 6.4).
 //!
-//! A read is served at the commit index of the moment it joined a *round*, once a majority has
-//! answered that round. Rounds are numbered by the leader itself, so that no late answer can
-//! confirm a read that came after it was sent; reads that arrive while a round is under way share
-//! the next one. Where the leader holds a lease and the read may rest on it, no round is needed.
+//! The leader records its commit index as the read index and starts a heartbeat *round*. Once a quorum has acknowledged that round,
+//! no later leader can have existed when it began, and the read may be served at that index. Rounds are numbered, so a delayed
+//! reply cannot confirm a read that arrived after it was sent. Reads that arrive during a round are batched into the next. A lease
+//! read needs no round while the leader holds a lease.
 
 use alloc::vec::Vec;
 
@@ -16,13 +16,13 @@ use super::{
 };
 
 impl Replica {
-    /// A client wants to read.
+    /// Handles a local read. A leader confirms it, and a follower requests a read index from its leader.
     pub(super) fn read(&mut self, now: Now, read: ReadId, mode: ReadMode) {
         let refused = match &self.role {
             Role::Leader(leader) => (leader.reads.count >= self.settings.limits.reads_waiting)
                 .then_some(Refusal::Busy(BusyReason::ReadsWaiting)),
             Role::Follower(Follower { leader: Some(_), .. }) if !self.settings.witness => {
-                self.read_by_leader(now, read, mode);
+                self.read_as_follower(now, read, mode);
                 return;
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Faulted(_) => {
@@ -39,10 +39,10 @@ impl Replica {
             self.outputs.push_back(Output::ReadReady { read, index: self.commit });
             return;
         }
-        self.confirm(now, Reader::Here(read), mode);
+        self.confirm(now, Reader::Local(read), mode);
     }
 
-    /// Finds an index for a reader, as the leader: by lease, or in the next round.
+    /// Obtains a read index as the leader: from the lease, or in the next round.
     pub(super) fn confirm(&mut self, now: Now, reader: Reader, mode: ReadMode) {
         self.wake(now);
         if mode == ReadMode::Lease && self.read_by_lease(now, reader) {
@@ -58,35 +58,35 @@ impl Replica {
         self.start_waiting_reads(now);
     }
 
-    /// Answers a reader by lease, where there is one.
+    /// Serves a read under a lease. Returns whether that was possible.
     fn read_by_lease(&mut self, now: Now, reader: Reader) -> bool {
         self.want_lease(now);
         let index = self.commit;
         if self.holds_lease(now) {
-            self.tell_reader(reader, index);
+            self.reply_to_reader(reader, index);
             return true;
         }
         let Some(limbo) = self.inherited_lease(now) else { return false };
         match reader {
             _ if limbo.first > limbo.last || mutant!(InheritedLeaseIgnoresLimbo) => {
-                self.tell_reader(reader, index);
+                self.reply_to_reader(reader, index);
             }
-            Reader::Here(read) => self.outputs.push_back(Output::ReadInherited { read, index, limbo }),
-            // It may lack the entries in limbo.
+            Reader::Local(read) => self.outputs.push_back(Output::ReadInherited { read, index, limbo }),
+            // A follower may lack the limbo entries, so it cannot check them for conflicts.
             Reader::Follower(..) => return false,
         }
         true
     }
 
-    fn tell_reader(&mut self, reader: Reader, index: Index) {
+    fn reply_to_reader(&mut self, reader: Reader, index: Index) {
         match reader {
-            Reader::Here(read) => self.outputs.push_back(Output::ReadReady { read, index }),
-            Reader::Follower(follower, question) => self.answer_read_index(follower, question, Some(index)),
+            Reader::Local(read) => self.outputs.push_back(Output::ReadReady { read, index }),
+            Reader::Follower(follower, id) => self.send_read_index_reply(follower, id, Some(index)),
         }
     }
 
-    /// Starts a round for the reads that wait, unless one is under way. Before the leader has
-    /// committed in its own term it does not know what is committed, and no read may be served.
+    /// Starts a round for the queued reads, unless one is in flight. Reads wait until the leader has committed an entry of its
+    /// term, because its commit index may be stale before that.
     pub(super) fn start_waiting_reads(&mut self, now: Now) {
         let commit = self.commit;
         let Role::Leader(leader) = &self.role else { return };
@@ -106,7 +106,7 @@ impl Replica {
         self.confirm_reads(now);
     }
 
-    /// Serves the reads of every round that a majority has answered.
+    /// Serves the reads of every round that a quorum has acknowledged.
     pub(super) fn confirm_reads(&mut self, now: Now) {
         let Role::Leader(leader) = &self.role else { return };
         if leader.reads.confirming.is_empty() {
@@ -124,14 +124,14 @@ impl Replica {
             while let Some((round, _, _)) = leader.reads.confirming.front()
                 && *round <= confirmed
             {
-                let (_, index, reads) = leader.reads.confirming.pop_front().expect("looked at just now");
+                let (_, index, reads) = leader.reads.confirming.pop_front().expect("the queue has a front");
                 leader.reads.count -= reads.len();
                 served.push((index, reads));
             }
         }
         for (index, readers) in served {
             for reader in readers {
-                self.tell_reader(reader, index);
+                self.reply_to_reader(reader, index);
             }
         }
         self.start_waiting_reads(now);

@@ -1,14 +1,13 @@
-//! Linearizable reads at a follower.
+//! Follower reads: ReadIndex through the leader (thesis, section 6.4).
 //!
-//! The follower asks its leader for an index and serves the read itself once it has applied that: the leader is
-//! spared the read, though not the question. One question is under way at a time; reads that come meanwhile
-//! share the next one, because an answer says nothing of what was committed after its question was asked.
+//! The follower requests a read index from its leader, and serves the read itself once it has applied that index. One request is in
+//! flight at a time. Reads that arrive meanwhile are batched into the next, because a reply may miss entries that were committed
+//! after its request was sent.
 //!
-//! A question has a name that no other one has, of this life or an earlier one, so that an answer that comes late
-//! confirms no read that came after it.
+//! Request ids are unique, even across restarts, so a delayed reply cannot confirm a later read.
 //!
-//! An index that the follower's log does not reach yet may come with a snapshot, which no [`Output::Commit`] follows. An
-//! embedder that looks at its waiting reads at each commit would miss that, so such a read is held until the log has its index.
+//! If the follower's log has not reached the read index, it may do so through a snapshot, which emits no [`Output::Commit`]. An
+//! embedder that checks its waiting reads at each commit would miss that, so such a read is held until the log reaches its index.
 
 use alloc::vec::Vec;
 
@@ -22,59 +21,59 @@ use super::{
     types::{Index, Instant, Now, ReadId, ReplicaId, Term},
 };
 
-/// After the time of so many heartbeats without an answer the question, or its answer, counts as lost.
-const TIMEOUT_BEATS: u32 = 2;
+/// A request without a reply is resent after this many heartbeat intervals.
+const TIMEOUT_HEARTBEATS: u32 = 2;
 
-/// Reads of this replica that wait for its leader.
+/// A follower's reads that wait for its leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
-pub(super) struct AskedReads {
-    /// Questions of this life.
-    questions: u64,
+pub(super) struct FollowerReads {
+    /// The number of requests in this incarnation.
+    requests: u64,
     /// The leader the reads wait for, and its term.
     leader: Option<(ReplicaId, Term)>,
-    under_way: Option<UnderWay>,
-    /// For the next question, and what all of them allow it to rest on.
+    in_flight: Option<InFlight>,
+    /// The reads for the next request. `mode` is the strictest of their modes.
     waiting: Vec<ReadId>,
     mode: ReadMode,
     /// Confirmed reads whose index the log does not reach.
     held: Vec<(ReadId, Index)>,
 }
 
-/// A question that was asked.
+/// A ReadIndex request in flight, and the reads that it covers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct UnderWay {
-    ask: ReadIndex,
-    asked: Instant,
+struct InFlight {
+    request: ReadIndex,
+    sent_at: Instant,
     reads: Vec<ReadId>,
 }
 
-impl AskedReads {
+impl FollowerReads {
     pub(super) fn count(&self) -> usize {
-        self.waiting.len() + self.under_way.as_ref().map_or(0, |under_way| under_way.reads.len())
+        self.waiting.len() + self.in_flight.as_ref().map_or(0, |in_flight| in_flight.reads.len())
     }
 
-    /// Whether nothing waits.
+    /// Whether no read is pending.
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.under_way.is_none() && self.held.is_empty()
+        self.waiting.is_empty() && self.in_flight.is_none() && self.held.is_empty()
     }
 }
 
 impl Replica {
-    /// A client wants to read here, where a leader is followed.
-    pub(super) fn read_by_leader(&mut self, now: Now, read: ReadId, mode: ReadMode) {
-        if self.asked.count() >= self.settings.limits.reads_waiting {
+    /// Queues a local read for the next request to the leader.
+    pub(super) fn read_as_follower(&mut self, now: Now, read: ReadId, mode: ReadMode) {
+        if self.follower_reads.count() >= self.settings.limits.reads_waiting {
             let reason = Refusal::Busy(BusyReason::ReadsWaiting);
             self.outputs.push_back(Output::ReadRefused { read, reason });
             return;
         }
-        let first = self.asked.waiting.is_empty();
-        self.asked.mode = if first || mode == ReadMode::Index { mode } else { self.asked.mode };
-        self.asked.leader = self.followed();
-        self.asked.waiting.push(read);
-        self.ask_for_index(now);
+        let first = self.follower_reads.waiting.is_empty();
+        self.follower_reads.mode = if first || mode == ReadMode::Index { mode } else { self.follower_reads.mode };
+        self.follower_reads.leader = self.followed();
+        self.follower_reads.waiting.push(read);
+        self.request_read_index(now);
     }
 
-    /// The leader that is followed, and its term.
+    /// The leader that this replica follows, and its term.
     pub(super) fn followed(&self) -> Option<(ReplicaId, Term)> {
         match &self.role {
             Role::Follower(Follower { leader: Some(following), .. }) => Some((following.leader, self.term())),
@@ -86,123 +85,122 @@ impl Replica {
         }
     }
 
-    fn ask_for_index(&mut self, now: Now) {
-        let asked = &mut self.asked;
-        let Some((leader, _)) = asked.leader else { return };
-        if asked.waiting.is_empty() || asked.under_way.is_some() {
+    fn request_read_index(&mut self, now: Now) {
+        let state = &mut self.follower_reads;
+        let Some((leader, _)) = state.leader else { return };
+        if state.waiting.is_empty() || state.in_flight.is_some() {
             return;
         }
-        asked.questions += 1;
-        let question = ReadIndexId { boot: self.settings.boot, number: asked.questions };
-        let ask = ReadIndex { question, mode: asked.mode };
-        let reads = core::mem::take(&mut asked.waiting);
-        asked.under_way = Some(UnderWay { ask, asked: now.monotonic, reads });
-        self.send_in_term(leader, Body::ReadIndex(ask));
+        state.requests += 1;
+        let id = ReadIndexId { boot: self.settings.boot, number: state.requests };
+        let request = ReadIndex { question: id, mode: state.mode };
+        let reads = core::mem::take(&mut state.waiting);
+        state.in_flight = Some(InFlight { request, sent_at: now.monotonic, reads });
+        self.send_when_term_durable(leader, Body::ReadIndex(request));
     }
 
-    /// When the question that is under way has to be asked again.
-    pub(super) fn question_due(&self) -> Option<Instant> {
-        let patience = self.settings.timing.heartbeat * TIMEOUT_BEATS;
-        self.asked.under_way.as_ref().map(|under_way| under_way.asked + patience)
+    /// When the request in flight times out.
+    pub(super) fn read_index_due(&self) -> Option<Instant> {
+        let timeout = self.settings.timing.heartbeat * TIMEOUT_HEARTBEATS;
+        self.follower_reads.in_flight.as_ref().map(|in_flight| in_flight.sent_at + timeout)
     }
 
-    /// Asks again where the leader has not answered in time. The same question will do: all its reads were there
-    /// when it was asked first.
-    pub(super) fn repeat_question(&mut self, now: Now) {
-        let due = self.question_due().is_some_and(|at| at <= now.monotonic);
-        if let (Some((leader, _)), Some(under_way)) = (self.asked.leader, &mut self.asked.under_way)
+    /// Resends a request that has timed out. It keeps its id, because all its reads arrived before it was first sent.
+    pub(super) fn retry_read_index(&mut self, now: Now) {
+        let due = self.read_index_due().is_some_and(|at| at <= now.monotonic);
+        if let (Some((leader, _)), Some(in_flight)) = (self.follower_reads.leader, &mut self.follower_reads.in_flight)
             && due
         {
-            under_way.asked = now.monotonic;
-            let ask = under_way.ask;
-            self.send_in_term(leader, Body::ReadIndex(ask));
-            self.doubt_silence(now);
+            in_flight.sent_at = now.monotonic;
+            let request = in_flight.request;
+            self.send_when_term_durable(leader, Body::ReadIndex(request));
+            self.probe_hibernating_leader(now);
         }
     }
 
-    /// The leader answered.
+    /// Releases, holds or refuses the reads of the request that `reply` answers.
     pub(super) fn on_read_index_reply(&mut self, now: Now, from: ReplicaId, reply: ReadIndexReply) {
-        let asked = self.asked.leader.is_some_and(|(leader, _)| leader == from);
-        let answers = |under_way: &mut UnderWay| {
-            asked && (under_way.ask.question == reply.question || mutant!(StaleReadIndexReplyAccepted))
+        let from_leader = self.follower_reads.leader.is_some_and(|(leader, _)| leader == from);
+        let is_answered = |in_flight: &mut InFlight| {
+            from_leader && (in_flight.request.question == reply.question || mutant!(StaleReadIndexReplyAccepted))
         };
-        let Some(under_way) = self.asked.under_way.take_if(answers) else { return };
-        for read in under_way.reads {
+        let Some(in_flight) = self.follower_reads.in_flight.take_if(is_answered) else { return };
+        for read in in_flight.reads {
             if mutant!(ReadIndexRefusalDropped) && reply.index.is_none() {
                 continue;
             }
             self.outputs.push_back(match reply.index {
-                Some(index) if index > self.reached() && self.asked.held.len() < READS_WAITING_MAX => {
-                    self.asked.held.push((read, index));
+                Some(index) if index > self.reached_by_log() && self.follower_reads.held.len() < READS_WAITING_MAX => {
+                    self.follower_reads.held.push((read, index));
                     continue;
                 }
-                Some(index) if index <= self.reached() => Output::ReadReady { read, index },
+                Some(index) if index <= self.reached_by_log() => Output::ReadReady { read, index },
                 Some(_) | None => {
                     Output::ReadRefused { read, reason: Refusal::Busy(BusyReason::ReadsWaiting) }
                 }
             });
         }
-        self.ask_for_index(now);
+        self.request_read_index(now);
     }
 
-    /// The last entry that needs no snapshot to be applied here.
-    fn reached(&self) -> Index {
+    /// The last entry that this replica can apply without a snapshot.
+    fn reached_by_log(&self) -> Index {
         if self.durability.is_installing() {
             return self.applied;
         }
         let is_receiving = self.snapshots.incoming.is_some();
         let matching =
-            if is_receiving { Index::ZERO } else { self.verified().min(self.durability.whole_to()) };
+            if is_receiving { Index::ZERO } else { self.verified().min(self.durability.intact_to()) };
         matching.max(self.announced)
     }
 
-    /// Releases the held reads that the log has reached, and gives up those whose leader is followed no more.
+    /// Releases the held reads that the log has reached, and refuses all reads if the leader has changed.
     #[inline]
-    pub(super) fn settle_asked_reads(&mut self) {
-        if !self.asked.is_empty() {
+    pub(super) fn settle_follower_reads(&mut self) {
+        if !self.follower_reads.is_empty() {
             self.release_held_reads();
-            self.give_up_asked_reads();
+            self.refuse_reads_if_leader_changed();
         }
     }
 
     fn release_held_reads(&mut self) {
-        let reached = self.reached();
-        for (read, index) in self.asked.held.extract_if(.., |(_, index)| *index <= reached) {
+        let reached = self.reached_by_log();
+        for (read, index) in self.follower_reads.held.extract_if(.., |(_, index)| *index <= reached) {
             self.outputs.push_back(Output::ReadReady { read, index });
         }
     }
 
-    fn give_up_asked_reads(&mut self) {
-        if self.asked.leader == self.followed() {
+    fn refuse_reads_if_leader_changed(&mut self) {
+        if self.follower_reads.leader == self.followed() {
             return;
         }
-        let held = core::mem::take(&mut self.asked.held).into_iter().map(|(read, _)| read);
-        let under_way = self.asked.under_way.take().map(|under_way| under_way.reads);
-        let mut waiting = core::mem::take(&mut self.asked.waiting);
+        let held = core::mem::take(&mut self.follower_reads.held).into_iter().map(|(read, _)| read);
+        let in_flight = self.follower_reads.in_flight.take().map(|in_flight| in_flight.reads);
+        let mut waiting = core::mem::take(&mut self.follower_reads.waiting);
         waiting.retain(|_| !mutant!(LeaderChangeDropsQueuedReads));
-        for read in under_way.into_iter().flatten().chain(waiting).chain(held) {
+        for read in in_flight.into_iter().flatten().chain(waiting).chain(held) {
             self.outputs.push_back(Output::ReadRefused { read, reason: Refusal::LeadershipLost });
         }
     }
 
-    /// A follower wants to read.
-    pub(super) fn on_read_index(&mut self, now: Now, from: ReplicaId, ask: ReadIndex) {
+    /// Handles a follower's ReadIndex request.
+    pub(super) fn on_read_index(&mut self, now: Now, from: ReplicaId, request: ReadIndex) {
         let full = |reads: usize| reads >= self.settings.limits.reads_waiting;
-        let takes = match &self.role {
+        let accepts = match &self.role {
             Role::Leader(leader) => {
                 leader.progress(from).is_some()
                     && (!full(leader.reads.count) || mutant!(FollowerReadsBypassLimit))
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Faulted(_) => false,
         };
-        if takes {
-            self.confirm(now, Reader::Follower(from, ask.question), ask.mode);
+        if accepts {
+            self.confirm(now, Reader::Follower(from, request.question), request.mode);
         } else {
-            self.answer_read_index(from, ask.question, None);
+            self.send_read_index_reply(from, request.question, None);
         }
     }
 
-    pub(super) fn answer_read_index(&mut self, to: ReplicaId, question: ReadIndexId, index: Option<Index>) {
-        self.send_in_term(to, Body::ReadIndexReply(ReadIndexReply { question, index }));
+    pub(super) fn send_read_index_reply(&mut self, to: ReplicaId, id: ReadIndexId, index: Option<Index>) {
+        self.send_when_term_durable(to, Body::ReadIndexReply(ReadIndexReply { question: id, index }));
     }
 }

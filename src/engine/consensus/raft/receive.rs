@@ -1,7 +1,7 @@
-//! Messages from other replicas: what may be believed, and who handles it.
+//! Validation and dispatch of incoming messages, and the term rules for all servers (Raft paper, figure 2 and section 5.1).
 //!
-//! Everything in a message was chosen by somebody else. What is not well formed, not for this
-//! replica or impossible in its term is counted and dropped: it changes nothing and panics nowhere.
+//! A message is untrusted input. One that is malformed, misaddressed or impossible in its term is counted and dropped. No message
+//! may cause a panic.
 
 use kotoba_base::limits::APPEND_ENTRIES_MAX;
 
@@ -12,61 +12,62 @@ use super::{
     types::{Index, Now, PayloadId, Position, ReplicaId, Term},
 };
 
-/// Terms and indexes above this are nobody's: they leave room to count on.
+/// The largest valid term or index. It leaves headroom, so that increments cannot overflow.
 const NUMBER_MAX: u64 = 1 << 62;
-/// No message has as many payload bytes, whatever it claims: they can be summed up without end.
+/// The most payload bytes that a message may claim, so that sums of them cannot overflow.
 const PAYLOAD_BYTES_MAX: u64 = 1 << 40;
-/// Terms that may pass while a replica is away, at most: an election each millisecond for a month. One message with a
-/// term near the end of all numbers would leave none to elect anybody in.
+/// The most that one message may raise the term: an election per millisecond for a month. Otherwise a single message with a huge
+/// term could use up all terms.
 const TERMS_MISSED_MAX: u64 = 1 << 32;
 
 impl Replica {
-    /// A message arrived.
+    /// Validates a message, compares terms, and dispatches it.
     pub(super) fn receive(&mut self, now: Now, message: &Message, payload: Option<PayloadId>) {
         let Message { from, to, term, ref body } = *message;
         if to != self.settings.id || from == to || term.0 > NUMBER_MAX || !is_well_formed(term, body) {
             self.counters.hostile += 1;
             return;
         }
-        let furthest = Term(self.term().0.saturating_add(TERMS_MISSED_MAX));
-        if term > furthest {
+        let term_max = Term(self.term().0.saturating_add(TERMS_MISSED_MAX));
+        if term > term_max {
             self.counters.hostile += 1;
-            // Whoever was made to believe it is met in steps.
-            self.adopt_term(now, furthest);
+            // If the sender really has that term, catch up with it in steps.
+            self.adopt_term(now, term_max);
             return;
         }
-        if let Body::RequestVote(ask) = body {
-            self.on_request_vote(now, from, *ask);
+        if let Body::RequestVote(request) = body {
+            self.on_request_vote(now, from, *request);
             return;
         }
-        let late = mutant!(StaleTermChunkAccepted) && matches!(body, Body::SnapshotChunk(_));
-        let deaf = mutant!(PreVoteRejectionTermIgnored)
+        let accepts_stale = mutant!(StaleTermChunkAccepted) && matches!(body, Body::SnapshotChunk(_));
+        let ignores_term = mutant!(PreVoteRejectionTermIgnored)
             && matches!(body, Body::RequestVoteReply(reply) if reply.ballot == VoteKind::PreVote && !reply.granted);
-        let deaf = deaf || mutant!(LeaderIgnoresHigherTerm) && matches!(self.role, Role::Leader(_));
-        if term > self.term() && !deaf {
+        let ignores_term = ignores_term || mutant!(LeaderIgnoresHigherTerm) && matches!(self.role, Role::Leader(_));
+        // A later term turns any role into a follower.
+        if term > self.term() && !ignores_term {
             self.adopt_term(now, term);
         }
-        // Whoever lacks entries may be terms behind, and what they are depends on no term.
+        // A repair request is served in any term: its sender may be terms behind, and the entries do not depend on the current term.
         if let Body::AppendReply(reply) = body
-            && self.on_question_for_entries(now, from, reply)
+            && self.on_repair_request(now, from, reply)
         {
             return;
         }
-        if term < self.term() && !late {
+        if term < self.term() && !accepts_stale {
             match body {
-                // A pre-vote raises nobody's term, so the one who answers it may be behind, and stay so.
+                // A pre-vote raises no term, so a voter may validly reply from an earlier one.
                 Body::RequestVoteReply(reply)
                     if reply.ballot == VoteKind::PreVote && !mutant!(LowerTermPreVoteDropped) =>
                 {
                     self.on_request_vote_reply(now, from, *reply);
                 }
-                body => self.teach_term(from, body),
+                body => self.on_stale_message(from, body),
             }
             return;
         }
         match *body {
             Body::Append(ref append) if append.gives_back() => {
-                self.take_given(now, from, &append.entries, payload);
+                self.on_repair_entries(now, from, &append.entries, payload);
             }
             Body::RequestVote(_) => unreachable!("handled before terms are compared"),
             Body::RequestVoteReply(reply) => self.on_request_vote_reply(now, from, reply),
@@ -81,11 +82,11 @@ impl Replica {
                 }
             }
             Body::SnapshotChunk(ref chunk) => {
-                if late && matches!(self.role, Role::Leader(_)) {
+                if accepts_stale && matches!(self.role, Role::Leader(_)) {
                     self.step_down(now);
                 }
                 let follows = if chunk.delegated && !mutant!(DelegateTakenForLeader) {
-                    self.follows_another_than(from) || self.is_given_state_by(now, from)
+                    self.follows_other_than(from) || self.accept_snapshot_source(now, from)
                 } else {
                     self.accept_leader(now, from)
                 };
@@ -99,27 +100,27 @@ impl Replica {
                 }
             }
             Body::AppendReply(reply) => {
-                self.heard_from(now, from, reply.round);
+                self.record_response(now, from, reply.round);
                 self.on_append_reply(now, from, reply);
             }
             Body::HeartbeatReply(reply) => {
-                self.heard_from(now, from, reply.round);
+                self.record_response(now, from, reply.round);
                 self.on_heartbeat_reply(now, from, reply);
             }
             Body::SnapshotReply(reply) => self.on_snapshot_reply(now, from, reply),
             Body::Delegate(ref delegate) => self.on_delegate(now, from, delegate),
-            Body::TimeoutNow(ask) => {
+            Body::TimeoutNow(request) => {
                 if self.accept_leader(now, from) {
-                    self.on_timeout_now(now, from, ask);
+                    self.on_timeout_now(now, from, request);
                 }
             }
-            Body::ReadIndex(ask) => self.on_read_index(now, from, ask),
+            Body::ReadIndex(request) => self.on_read_index(now, from, request),
             Body::ReadIndexReply(reply) => self.on_read_index_reply(now, from, reply),
         }
     }
 
-    /// One who still speaks for an earlier term learns ours; an answer to one is of no use.
-    fn teach_term(&mut self, from: ReplicaId, body: &Body) {
+    /// Handles a message of an earlier term. A stale leader is told the current term, and stale replies are dropped.
+    fn on_stale_message(&mut self, from: ReplicaId, body: &Body) {
         match body {
             Body::Append(_)
             | Body::Heartbeat(_)
@@ -128,7 +129,7 @@ impl Replica {
             | Body::TimeoutNow(_)
                 if !mutant!(StaleLeaderNotToldTerm) =>
             {
-                self.answer_stale_leader(from);
+                self.notify_stale_leader(from);
             }
             Body::Append(_)
             | Body::Heartbeat(_)
@@ -142,29 +143,28 @@ impl Replica {
             | Body::Delegate(_)
             | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => {}
-            // The leader it asks has long been followed by another.
-            Body::ReadIndex(ask) => self.answer_read_index(from, ask.question, None),
+            // The request was meant for the leader of an earlier term.
+            Body::ReadIndex(request) => self.send_read_index_reply(from, request.question, None),
         }
     }
 
-    /// Whether it follows somebody else, in whose place `from` may write.
-    fn follows_another_than(&self, from: ReplicaId) -> bool {
+    /// Whether this replica follows a leader other than `from`, for which `from` may be a delegate.
+    fn follows_other_than(&self, from: ReplicaId) -> bool {
         matches!(
             &self.role,
             Role::Follower(Follower { leader: Some(following), .. }) if following.leader != from
         )
     }
 
-    /// Follows the sender of a leader's message. Election Safety: where another replica leads this
-    /// term, the message is a lie.
+    /// Accepts the sender as the leader of the current term, unless another is known. By Election Safety the message is then bogus.
     #[inline(always)]
     pub(super) fn accept_leader(&mut self, now: Now, from: ReplicaId) -> bool {
-        let rival = match &self.role {
+        let has_other_leader = match &self.role {
             Role::Leader(_) => true,
             Role::Follower(Follower { leader: Some(following), .. }) => following.leader != from,
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Faulted(_) => false,
         };
-        if rival {
+        if has_other_leader {
             self.counters.hostile += 1;
             return false;
         }
@@ -176,15 +176,15 @@ impl Replica {
 fn is_well_formed(term: Term, body: &Body) -> bool {
     let sane = |position| is_sane(term, position);
     match body {
-        Body::RequestVote(ask) => {
-            let expected = match ask.ballot {
+        Body::RequestVote(request) => {
+            let expected = match request.ballot {
                 VoteKind::PreVote => term.next(),
                 VoteKind::Vote => term,
             };
-            let reasoned = ask.ballot == VoteKind::Vote || ask.reason == CampaignReason::LeaderLost;
-            ask.campaign_term == expected && sane(ask.last) && reasoned
+            let valid_reason = request.ballot == VoteKind::Vote || request.reason == CampaignReason::LeaderLost;
+            request.campaign_term == expected && sane(request.last) && valid_reason
         }
-        Body::TimeoutNow(ask) => sane(ask.last),
+        Body::TimeoutNow(request) => sane(request.last),
         Body::Append(append) => sane(append.prev) && append_is_well_formed(term, append),
         Body::SnapshotChunk(chunk) => chunk_is_well_formed(term, chunk),
         Body::Delegate(delegate) => match &**delegate {
@@ -205,7 +205,7 @@ fn is_well_formed(term: Term, body: &Body) -> bool {
     }
 }
 
-/// No entry is of a later term than the message about it.
+/// Whether the index is in range, and the entry's term is no later than the message's.
 fn is_sane(term: Term, position: Position) -> bool {
     position.index.0 <= NUMBER_MAX && position.term <= term
 }
@@ -230,7 +230,7 @@ fn append_is_well_formed(term: Term, append: &Append) -> bool {
         rises
     });
     let mut at = append.prev.index;
-    // As many as there are entries, at most: a group that nobody writes to holds little else.
+    // Every entry may be a configuration: the log of a group without writes holds little else.
     let configurations = append.configurations.iter().all(|entry| {
         let inside = entry.index > at && entry.index <= last.index;
         at = entry.index;

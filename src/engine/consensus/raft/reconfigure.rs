@@ -1,8 +1,8 @@
-//! Changing the members (thesis, sections 4.1 to 4.3).
+//! Membership changes (thesis, sections 4.1 to 4.3).
 //!
-//! A configuration is in force when it is appended. One voter more or less is a change of one step; more
-//! than that goes through a joint configuration, in which the old voters and the new ones decide
-//! together. Whoever leads when that is committed appends the new configuration alone.
+//! A configuration takes effect when it is appended. Adding or removing one voter is a single-server change. Anything larger uses
+//! joint consensus, in which decisions need majorities of both the old and the new voters. Once the joint configuration is
+//! committed, the current leader appends the new configuration alone.
 
 use alloc::{boxed::Box, vec::Vec};
 
@@ -17,9 +17,9 @@ use super::{
 };
 
 impl Replica {
-    /// A client wants the members changed.
+    /// Appends and replicates a membership change, or refuses it.
     pub(super) fn reconfigure(&mut self, now: Now, change: ConfigurationChange, payload: PayloadId) {
-        // Of a hibernating group nobody was heard for long, though all may be well.
+        // In a hibernating group even healthy followers have not responded for a long time.
         self.wake(now);
         match self.check_change(now, change) {
             Ok(configuration) => {
@@ -32,10 +32,10 @@ impl Replica {
     }
 
     fn append_configuration(&mut self, now: Now, configuration: Configuration) -> Position {
-        let last = self.append_own(now, 1, 0, EntrySource::Configuration(Box::new(configuration.clone())));
+        let last = self.append_as_leader(now, 1, 0, EntrySource::Configuration(Box::new(configuration.clone())));
         self.enter_configuration(ConfigurationEntry { index: last.index, configuration });
         self.adjust_followers(now);
-        // A majority of fewer voters may have answered already, and nobody who is left may answer again.
+        // The smaller quorum may already have confirmed a round, and no further reply may come to trigger the check.
         if !mutant!(QuorumShrinkStrandsReads) {
             self.confirm_reads(now);
         }
@@ -59,110 +59,109 @@ impl Replica {
         {
             return refuse(ReconfigurationRefusal::InProgress);
         }
-        let wanted = self.wanted(change).map_err(Refusal::Reconfiguration)?;
-        self.check_wanted(now, leader, &wanted).map_err(Refusal::Reconfiguration)?;
-        let next = self.on_the_way_to(wanted);
+        let target = self.target_configuration(change).map_err(Refusal::Reconfiguration)?;
+        self.check_target(now, leader, &target).map_err(Refusal::Reconfiguration)?;
+        let next = self.next_configuration(target);
         // Old and new members together may be more than a group can have.
         next.check().map_err(|error| Refusal::Reconfiguration(ReconfigurationRefusal::Invalid(error)))?;
         Ok(next)
     }
 
-    /// The members after the change.
-    fn wanted(&self, change: ConfigurationChange) -> Result<Configuration, ReconfigurationRefusal> {
-        let mut wanted = self.configuration().clone();
+    /// The configuration that results from the change.
+    fn target_configuration(&self, change: ConfigurationChange) -> Result<Configuration, ReconfigurationRefusal> {
+        let mut target = self.configuration().clone();
         let done = match change {
             ConfigurationChange::AddLearner(replica) => {
-                !wanted.is_member(replica) && insert(&mut wanted.learners, replica)
+                !target.is_member(replica) && insert(&mut target.learners, replica)
             }
             ConfigurationChange::AddWitness(replica) => {
-                !wanted.is_member(replica)
-                    && insert(&mut wanted.learners, replica)
-                    && insert(&mut wanted.witnesses, replica)
+                !target.is_member(replica)
+                    && insert(&mut target.learners, replica)
+                    && insert(&mut target.witnesses, replica)
             }
             ConfigurationChange::AcceptLoneCopy(accept) => {
-                core::mem::replace(&mut wanted.lone_copy, accept) != accept
+                core::mem::replace(&mut target.lone_copy, accept) != accept
             }
             ConfigurationChange::Promote(replica) => {
-                remove(&mut wanted.learners, replica) && insert(&mut wanted.voters, replica)
+                remove(&mut target.learners, replica) && insert(&mut target.voters, replica)
             }
             ConfigurationChange::Remove(replica) => {
-                remove(&mut wanted.voters, replica)
-                    || !mutant!(LearnerCannotBeRemoved) && remove(&mut wanted.learners, replica)
+                remove(&mut target.voters, replica)
+                    || !mutant!(LearnerCannotBeRemoved) && remove(&mut target.learners, replica)
             }
             ConfigurationChange::SetMembers { mut voters, mut learners } => {
                 voters.sort_unstable();
                 learners.sort_unstable();
-                (wanted.voters, wanted.learners) = (voters, learners);
-                wanted != *self.configuration()
+                (target.voters, target.learners) = (voters, learners);
+                target != *self.configuration()
             }
         };
-        forget_witnesses(&mut wanted);
-        if done { Ok(wanted) } else { Err(ReconfigurationRefusal::NoEffect) }
+        prune_witnesses(&mut target);
+        if done { Ok(target) } else { Err(ReconfigurationRefusal::NoEffect) }
     }
 
-    /// Whether the group can go on with these members: whoever is new among the voters has caught up,
-    /// and majorities of the old and of the new voters answer.
-    fn check_wanted(
+    /// Checks that the group stays available: every new voter has caught up (thesis, section 4.2.1), and majorities of the old and
+    /// the new voters are responsive.
+    fn check_target(
         &self,
         now: Now,
         leader: &Leader,
-        wanted: &Configuration,
+        target: &Configuration,
     ) -> Result<(), ReconfigurationRefusal> {
-        wanted.check().map_err(ReconfigurationRefusal::Invalid)?;
-        let Configuration { voters: present, lone_copy, .. } = self.configuration();
-        if wanted.voters == *present && wanted.lone_copy == *lone_copy {
+        target.check().map_err(ReconfigurationRefusal::Invalid)?;
+        let Configuration { voters: current, lone_copy, .. } = self.configuration();
+        if target.voters == *current && target.lone_copy == *lone_copy {
             return Ok(());
         }
-        for &voter in wanted.voters.iter().filter(|voter| !present.contains(voter)) {
+        for &voter in target.voters.iter().filter(|voter| !current.contains(voter)) {
             let ready = leader.progress(voter).is_some_and(|progress| self.is_caught_up(progress));
             if !ready && !mutant!(LaggingLearnerPromoted) {
                 return Err(ReconfigurationRefusal::NotCaughtUp(voter));
             }
         }
-        let answers = |voter: &&ReplicaId| {
+        let responds = |voter: &&ReplicaId| {
             **voter == self.settings.id
-                || leader.progress(**voter).is_some_and(|progress| self.answers(now, progress))
+                || leader.progress(**voter).is_some_and(|progress| self.is_responsive(now, progress))
         };
-        for half in [&wanted.voters, present] {
+        for half in [&target.voters, current] {
             let (voters, needed) = (half.len(), quorum::majority(half.len()));
-            let answering = half.iter().filter(answers).count();
+            let answering = half.iter().filter(responds).count();
             if answering < needed && !mutant!(ReconfigureWithoutLiveQuorum) {
                 return Err(ReconfigurationRefusal::LosesQuorum { voters, needed, answering });
             }
             let full = || half.iter().filter(|voter| !self.configuration().is_witness(**voter));
-            let (full, answering) = (full().count(), full().filter(answers).count());
-            let needed = wanted.copies_needed();
+            let (full, answering) = (full().count(), full().filter(responds).count());
+            let needed = target.copies_needed();
             if full < voters && answering < needed {
                 return Err(ReconfigurationRefusal::TooFewCopies { full, needed, answering });
             }
         }
-        // One who stays must hold all that witnesses were told of, or they would elect nobody.
-        let mut full = wanted.voters.iter().filter(|voter| !self.configuration().is_witness(**voter));
-        let told = leader.witnessed_to();
-        if full.clone().any(|voter| self.held_by(leader, *voter) >= told) {
+        // A remaining full voter must hold every entry that witnesses were sent, or they would vote for no candidate.
+        let mut full = target.voters.iter().filter(|voter| !self.configuration().is_witness(**voter));
+        let witness_limit = leader.witness_limit();
+        if full.clone().any(|voter| self.match_index(leader, *voter) >= witness_limit) {
             return Ok(());
         }
         full.next().map_or(Ok(()), |voter| Err(ReconfigurationRefusal::NotCaughtUp(*voter)))
     }
 
-    /// The next configuration on the way to the one that is wanted. Majorities that differ by one voter
-    /// meet; any others are held together by a joint configuration.
-    fn on_the_way_to(&self, wanted: Configuration) -> Configuration {
-        let present = &self.configuration().voters;
-        let added = wanted.voters.iter().filter(|voter| !present.contains(voter)).count();
-        let removed = present.iter().filter(|voter| !wanted.voters.contains(voter)).count();
+    /// The next configuration on the way to `target`. Majorities overlap if the voters differ by one, and any larger change needs a
+    /// joint configuration.
+    fn next_configuration(&self, target: Configuration) -> Configuration {
+        let current = &self.configuration().voters;
+        let added = target.voters.iter().filter(|voter| !current.contains(voter)).count();
+        let removed = current.iter().filter(|voter| !target.voters.contains(voter)).count();
         if added + removed <= 1 || mutant!(JointConsensusSkipped) {
-            return wanted;
+            return target;
         }
-        let mut joint = Configuration { outgoing: present.clone(), auto_leave: true, ..wanted };
+        let mut joint = Configuration { outgoing: current.clone(), auto_leave: true, ..target };
         joint.witnesses = self.configuration().witnesses.clone();
-        forget_witnesses(&mut joint);
+        prune_witnesses(&mut joint);
         joint
     }
 
-    /// A configuration is committed: whoever leads leaves it where it is joint, and hands over where it is
-    /// no part of it.
-    pub(super) fn settle_members(&mut self, now: Now) {
+    /// Once the newest configuration is committed, the leader leaves it if it is joint, or transfers leadership if it is no voter in it.
+    pub(super) fn finish_reconfiguration(&mut self, now: Now) {
         if self.configuration_index() > self.commit {
             return;
         }
@@ -173,22 +172,22 @@ impl Replica {
             return;
         }
         if configuration.is_joint() && configuration.auto_leave && !mutant!(JointConfigNeverLeft) {
-            let mut left = Configuration { outgoing: Vec::new(), auto_leave: false, ..configuration.clone() };
-            forget_witnesses(&mut left);
-            self.append_configuration(now, left);
+            let mut new = Configuration { outgoing: Vec::new(), auto_leave: false, ..configuration.clone() };
+            prune_witnesses(&mut new);
+            self.append_configuration(now, new);
             self.replicate_to_all(now);
         } else if self.is_removed() && !mutant!(RemovedLeaderKeepsLeading) {
-            self.hand_over_for_good(now);
+            self.transfer_after_removal(now);
         }
     }
 
-    /// Whether it is certain that this replica does not decide any more.
+    /// Whether the newest configuration is committed and does not have this replica as a voter.
     pub(super) fn is_removed(&self) -> bool {
         self.configuration_index() <= self.commit && !self.configuration().is_voter(self.settings.id)
     }
 
-    /// A leader that was removed lets the best voter take over, and leads no longer than that takes.
-    fn hand_over_for_good(&mut self, now: Now) {
+    /// A removed leader transfers leadership to the best voter, or steps down if there is none (thesis, section 4.2.2).
+    fn transfer_after_removal(&mut self, now: Now) {
         let Role::Leader(leader) = &self.role else { return };
         if leader.transfer.is_some() {
             return;
@@ -217,8 +216,8 @@ impl Replica {
     }
 }
 
-/// Witnesses that are no members any more are nothing.
-fn forget_witnesses(configuration: &mut Configuration) {
+/// Drops former members from the list of witnesses.
+fn prune_witnesses(configuration: &mut Configuration) {
     let members = configuration.members();
     configuration.witnesses.retain(|witness| members.binary_search(witness).is_ok());
 }

@@ -1,4 +1,4 @@
-//! One replica: its state, and how inputs reach the file that handles them.
+//! The state of one replica, its recovery, and the dispatch of inputs.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::{fmt, time::Duration};
@@ -12,62 +12,60 @@ use super::{
     configuration::{Configuration, ConfigurationEntry},
     contract::{Input, Output, Refusal, RoleKind, RoleReport, WriteFault},
     durability::Durability,
-    lease::{Bound, LeaseTerms},
+    lease::{GivenPromise, LeaseTerms},
     limits::Limits,
     log::LogMeta,
     log_lease::Ages,
     message::{Body, Message},
     outputs::Outputs,
-    read_remote::AskedReads,
+    read_remote::FollowerReads,
     role::{Follower, Role},
     snapshot::{SnapshotMeta, Snapshots},
     types::{BootEpoch, HardState, Index, Instant, Now, Position, ReplicaId, Term, WriteToken},
 };
 
-/// What a replica is told at its start and keeps.
+/// The settings that a replica starts with.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
-    /// Which replica this is.
+    /// The replica's id.
     pub id: ReplicaId,
-    /// How often its data directory was opened.
+    /// The incarnation of its process.
     pub boot: BootEpoch,
     /// Seeds every random draw.
     pub seed: u64,
-    /// Its time-outs.
+    /// Its timeouts.
     pub timing: Timing,
-    /// How much it has under way at once.
+    /// Its flow control limits.
     pub limits: Limits,
-    /// Whether it is a witness, for ever: it votes, and holds which entries there are, not what is in them. It has
-    /// no state machine, is told of no commit, and forgets the log by itself (see the `witness` module).
+    /// Whether the replica is a witness, which never changes. A witness votes and stores log metadata but no payloads. It has no
+    /// state machine, emits no commits, and compacts its log by itself (see the `witness` module).
     pub witness: bool,
 }
 
-/// The time-outs of a replica. All of a group should have the same, but for their election_delay.
+/// The timeouts of a replica. All replicas of a group should use the same ones, except for `election_delay`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
-    /// How often a leader is heard of when it has nothing to say.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// A follower stands for election when it has heard of no leader for this long, and up to
-    /// twice as long; a leader that has not heard of a majority for this long steps down.
+    /// The minimum election timeout, which followers randomize up to twice this. A leader that has not heard from a quorum for this
+    /// long steps down.
     pub election: Duration,
-    /// How often a leader is heard of whose group has nothing to do: at random between half of this and all
-    /// of it. `None`: as often as any other. Whoever sets it must tell the replicas of nodes that are not
-    /// heard of any more ([`Input::Unreachable`]); [`multiraft`](crate::multiraft) does. A minute at most; without effect
-    /// where it is no longer than `heartbeat`.
+    /// The heartbeat interval of an idle group, randomized between half of this and all of it. `None` disables hibernation. An
+    /// embedder that sets it must report silent nodes with [`Input::Unreachable`], as [`multiraft`](crate::multiraft) does. Capped
+    /// at a minute, and ignored unless it exceeds `heartbeat`.
     pub hibernation: Option<Duration>,
     /// A leader whose write is not durable after this long steps down.
     pub disk_stall: Duration,
-    /// The priority of this replica: how much longer than others it waits for a leader before it stands
-    /// for election, an election time-out at most. That halves with each time-out in which there is none,
-    /// so that it costs no more than one where the others are gone.
+    /// Lowers this replica's election priority: an extra delay before it campaigns, capped at one election timeout. The delay
+    /// halves with each timeout without a leader, so that it costs at most one timeout if the preferred replicas are down.
     pub election_delay: Duration,
-    /// What reads by lease rest on. Without it they are confirmed like any other.
+    /// Enables lease reads. Without it they fall back to ReadIndex.
     pub lease: Option<LeaseTerms>,
 }
 
 impl Timing {
-    /// When a leader that heartbeats at `now` heartbeats next. Heartbeats fall on a grid of the node's clock, so that
-    /// those of all groups leave together.
+    /// The time of the heartbeat after one at `now`. Heartbeats are aligned to multiples of the interval on the node's clock, so
+    /// that those of all groups can be coalesced.
     pub(crate) fn next_heartbeat(&self, now: Instant) -> Instant {
         let interval = u64::try_from(self.heartbeat.as_nanos()).unwrap_or(u64::MAX).max(1);
         Instant((now.0 / interval).saturating_add(1).saturating_mul(interval))
@@ -87,26 +85,26 @@ impl Default for Timing {
     }
 }
 
-/// What the disk holds of a replica: the whole argument of a restart.
+/// The persistent state from which a replica restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Restored {
     /// Term, vote and promise.
     pub hard_state: HardState,
-    /// What stands for the log's purged part. For a replica that joins a group, and never held anything: zero and empty.
-    /// For those who found one: 1/t1 with the members, the same for all of them.
+    /// The snapshot metadata that replaces the log's purged prefix. The default for a joining replica with no data. For the initial
+    /// voters: position 1/t1 and the same initial configuration.
     pub start: SnapshotMeta,
-    /// The entries behind it: last position and payload bytes of each run, in order. A run of no entries and no bytes,
-    /// which repeats the position before it, marks that entry as damaged: see [`Replica::recover_lacking`].
+    /// The entries after `start`: the last position and payload bytes of each run, in order. A run of zero bytes that repeats the
+    /// previous position marks that entry as damaged: see [`Replica::recover_lacking`].
     pub runs: Vec<(Position, u64)>,
     /// The configurations among them, in order.
     pub configurations: Vec<ConfigurationEntry>,
-    /// The state machine holds the effect of every entry up to here.
+    /// The state machine has applied every entry up to here.
     pub applied: Index,
-    /// Part of the log or of the hard state is damaged: the replica neither votes nor leads, nor confirms who does.
+    /// Part of the log or of the hard state is damaged, so the replica does not vote, lead or confirm a leader.
     pub damaged: bool,
 }
 
-/// Why a replica cannot be started from what its disk holds.
+/// Why a replica cannot be recovered from its persistent state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoverError {
     /// The state machine holds entries that the log does not: the log lost durable writes.
@@ -118,7 +116,7 @@ pub enum RecoverError {
     },
     /// The state machine lacks entries that the log no longer holds.
     StateBehindLog {
-        /// The last entry the log has forgotten.
+        /// The last purged entry.
         start: Index,
         /// The state machine's last entry.
         applied: Index,
@@ -149,46 +147,45 @@ impl fmt::Display for RecoverError {
 
 impl core::error::Error for RecoverError {}
 
-/// What a replica counted and dropped.
+/// A replica's event counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Counters {
-    /// Messages that are not well formed, for another replica, or impossible in this term.
+    /// Dropped messages: malformed, misaddressed, or impossible in this term.
     pub hostile: u64,
     /// Completions of unknown, repeated or earlier writes.
     pub stale_completions: u64,
-    /// Campaigns begun.
+    /// Campaigns started.
     pub campaigns: u64,
     /// Elections won.
     pub elections_won: u64,
-    /// As a leader: followers that turned out to have lost entries they had acknowledged. They get them
-    /// again; their disks break their promises.
+    /// How often this leader found that a follower had lost acknowledged entries. It resends them, but that follower's disk is unreliable.
     pub acknowledged_lost: u64,
 }
 
-/// A replica at a glance.
+/// A summary of a replica's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Which replica this is.
+    /// The replica's id.
     pub id: ReplicaId,
     /// Role, term and known leader.
     pub role: RoleReport,
-    /// The log's purged part ends here.
+    /// The last purged entry.
     pub start: Position,
     /// The last entry.
     pub last: Position,
-    /// Entries up to here are durable here.
+    /// The last locally durable entry.
     pub durable: Index,
-    /// Entries up to here are committed.
+    /// The commit index.
     pub commit: Index,
-    /// Entries up to here are applied.
+    /// The last applied entry.
     pub applied: Index,
-    /// The members in force.
+    /// The configuration in force.
     pub configuration: Configuration,
-    /// The entry that brought them, or where the log begins.
+    /// The index of its entry, or the log's start if that is purged.
     pub configuration_index: Index,
     /// Whether the newest configuration is committed.
     pub configuration_committed: bool,
-    /// What was counted and dropped.
+    /// The event counters.
     pub counters: Counters,
 }
 
@@ -204,54 +201,53 @@ impl fmt::Display for Status {
     }
 }
 
-/// One replica of one Raft group: a synchronous state machine without clock, randomness of its
-/// own, file, socket or thread. How to drive one is said at the head of this module.
+/// One replica of one Raft group: a synchronous state machine without a clock, entropy, file, socket or thread. The module's
+/// documentation explains how to drive it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Replica {
     pub(super) settings: Settings,
     pub(super) hard_state: HardState,
-    /// The latest promise to a leader.
-    pub(super) bound: Option<Bound>,
-    /// How old the log is, where it is the lease.
+    /// The latest lease promise that this replica gave.
+    pub(super) given_promise: Option<GivenPromise>,
+    /// The ages of recent entries, if the log is the lease.
     pub(super) ages: Option<Box<Ages>>,
-    pub(super) asked: AskedReads,
+    pub(super) follower_reads: FollowerReads,
     pub(super) role: Role,
     pub(super) log: LogMeta,
-    /// The configuration in force at the log's start, then those of the entries behind it.
+    /// The configuration at the log's start, then those of later entries.
     pub(super) configurations: Vec<ConfigurationEntry>,
     pub(super) durability: Durability,
     pub(super) snapshots: Snapshots,
     pub(super) commit: Index,
-    /// What the embedder was told to be committed.
+    /// The highest commit index that the embedder was given to apply.
     pub(super) announced: Index,
     pub(super) applied: Index,
     pub(super) disk_full: bool,
     pub(super) damaged: bool,
     /// Recovery has moved the start of the log past a damaged entry, and the embedder has not been told.
-    pub(super) owes_purge: bool,
-    /// It is no voter in its own eyes; somebody who takes it for one asked for its vote and holds less, and no
-    /// leader was heard of since.
-    pub(super) called_upon: bool,
+    pub(super) purge_pending: bool,
+    /// This replica is not a voter in its own configuration, but a candidate with a less up-to-date log has requested its vote, and
+    /// no leader has been heard from since. See `may_be_needed`.
+    pub(super) needed_as_candidate: bool,
     pub(super) draws: u64,
-    /// Time-outs since there was a leader.
-    pub(super) leaderless: u8,
+    /// Election timeouts since there was a leader.
+    pub(super) leaderless_timeouts: u8,
     pub(super) outputs: Outputs,
     pub(super) counters: Counters,
     reported: RoleReport,
 }
 
 impl Replica {
-    /// A replica as its disk left it: a follower that knows no leader. A pure function of its
-    /// arguments.
+    /// Restarts a replica from its persistent state, as a follower without a leader. A pure function of its arguments.
     ///
     /// # Errors
-    /// Where the parts contradict each other.
+    /// If the parts of `restored` contradict each other.
     pub fn recover(settings: Settings, restored: Restored, now: Now) -> Result<Self, RecoverError> {
         Self::recover_lacking(settings, restored, [], now)
     }
 
-    /// A replica that takes all its entries for readable.
-    pub(super) fn of_restored(
+    /// Recovers a replica on the assumption that all its entries are readable.
+    pub(super) fn from_restored(
         settings: Settings,
         restored: Restored,
         now: Now,
@@ -265,7 +261,7 @@ impl Replica {
             return Err(RecoverError::LogBehindState { last: last.index, applied: restored.applied });
         }
         let start = restored.start.position.index;
-        // A witness has no state that could be behind.
+        // A witness has no state machine that could lag.
         let applied = if settings.witness { start } else { restored.applied };
         if applied < start {
             return Err(RecoverError::StateBehindLog { start, applied });
@@ -274,28 +270,28 @@ impl Replica {
         let mut replica = Self {
             durability: Durability::new(settings.boot, last.index),
             hard_state: restored.hard_state,
-            // When it was given is not known: it is waited out in full.
-            bound: restored.hard_state.promise.filter(|_| !mutant!(RestartIgnoresLeasePromise)).map(
-                |promise| Bound { term: restored.hard_state.term, until: now.monotonic + promise.duration() },
+            // The time of a stored promise is unknown, so its full duration starts again.
+            given_promise: restored.hard_state.promise.filter(|_| !mutant!(RestartIgnoresLeasePromise)).map(
+                |promise| GivenPromise { term: restored.hard_state.term, until: now.monotonic + promise.duration() },
             ),
-            ages: Ages::of_restart(&settings.timing, now),
-            asked: AskedReads::default(),
+            ages: Ages::after_restart(&settings.timing, now),
+            follower_reads: FollowerReads::default(),
             role: Role::Follower(Follower { leader: None, deadline: now.monotonic }),
             log,
             configurations: core::iter::once(base)
                 .chain(restored.configurations.into_iter().filter(|_| !mutant!(RestartForgetsLoggedConfigs)))
                 .collect(),
             snapshots: Snapshots::default(),
-            // Commit safety: what was applied was committed.
+            // The commit index is volatile, but every applied entry was committed.
             commit: if mutant!(RestartCommitsWholeLog) { last.index } else { applied },
             announced: applied,
             applied,
             disk_full: false,
             damaged: restored.damaged,
-            owes_purge: false,
-            called_upon: false,
+            purge_pending: false,
+            needed_as_candidate: false,
             draws: 0,
-            leaderless: 0,
+            leaderless_timeouts: 0,
             outputs: Outputs::default(),
             counters: Counters::default(),
             reported: RoleReport { role: RoleKind::Follower, term: restored.hard_state.term, leader: None },
@@ -306,18 +302,18 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Handles one input. Everything that follows from it is waiting in [`Self::poll_output`].
+    /// Handles one input, and queues the resulting outputs for [`Self::poll_output`].
     ///
     /// # Panics
-    /// Where outputs of the input before were not drained, and where an invariant of this replica does not hold any
-    /// more: that is a bug here, never the doing of a message. Drop the replica then, and start it from its disk.
+    /// If the previous input's outputs were not drained, or if an invariant is violated. The latter is a bug in this crate, and no
+    /// message can cause it. Drop the replica then, and recover it from its disk.
     #[expect(clippy::needless_pass_by_value, reason = "an input is handled once")]
     #[inline]
     pub fn handle(&mut self, now: Now, input: Input) {
         self.step(now, &input);
     }
 
-    /// [`handle`](Self::handle) for one who has the input and need not move it: it is large.
+    /// Like [`handle`](Self::handle), but borrows the input, which is large.
     ///
     /// # Panics
     /// Like `handle`.
@@ -327,7 +323,7 @@ impl Replica {
             self.refuse_when_faulted(input);
             return;
         }
-        let before = self.milestones();
+        let before = self.monotonic_state();
         match *input {
             Input::Tick => self.tick(now),
             Input::Message { ref message, payload } => self.receive(now, message, payload),
@@ -343,68 +339,68 @@ impl Replica {
             Input::ChunkStored { position, next_offset } => self.chunk_stored(now, position, next_offset),
             Input::SnapshotDamaged(position) => self.snapshot_damaged(position),
             Input::GatherFailed { to, index } => self.gather_failed(now, to, index),
-            Input::Unreachable(replica) => self.unreachable_hint(now, replica),
+            Input::Unreachable(replica) => self.on_unreachable(now, replica),
             Input::Campaign => self.campaign_if_leaderless(now),
             Input::TransferLeadership(to) => self.transfer(now, to),
             Input::DiskFull(full) => self.set_disk_full(now, full),
         }
-        self.settle_asked_reads();
+        self.settle_follower_reads();
         self.report_role();
         self.check_invariants();
         self.check_monotone(&before);
     }
 
-    /// [`Input::Persisted`] for storage that has written when it returns, in memory or by waiting for the disk: may be
-    /// said of an [`Output::Write`] while outputs are still drained, and what follows from it comes out with them.
+    /// [`Input::Persisted`] for synchronous storage. It may be called for an [`Output::Write`] while outputs are being drained, and
+    /// its own outputs join the queue.
     pub fn written(&mut self, now: Now, token: WriteToken) {
         if !matches!(self.role, Role::Faulted(_)) {
             self.persisted(now, token, Ok(()));
-            self.settle_asked_reads();
+            self.settle_follower_reads();
             if self.role.kind() != self.reported.role {
                 self.report_role();
             }
         }
     }
 
-    /// The next thing to do; `None` when everything is done.
+    /// The next output, or `None` when all are drained.
     #[inline]
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// All that [`poll_output`](Self::poll_output) would give, in less time. What is left in the iterator is lost.
+    /// Drains all outputs, faster than [`poll_output`](Self::poll_output). Outputs left in the iterator are lost.
     #[must_use = "what a replica wants done must be done"]
     #[inline]
     pub fn drain_outputs(&mut self) -> impl Iterator<Item = Output> {
         self.outputs.drain()
     }
 
-    /// When [`Input::Tick`] is due; `None` while nothing waits for time.
+    /// When the next [`Input::Tick`] is due, or `None` if no timer is running.
     #[inline]
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         match &self.role {
             Role::Follower(follower) => {
-                // One who does not stand has nobody to wait for once it knows of no leader.
+                // A follower that cannot campaign needs the election timer only to forget a silent leader.
                 let waits = follower.leader.is_some() || self.may_campaign();
                 let election = waits.then_some(follower.deadline);
-                election.into_iter().chain(self.question_due()).chain(self.fetch_due()).min()
+                election.into_iter().chain(self.read_index_due()).chain(self.repair_due()).min()
             }
             Role::PreCandidate(candidate) | Role::Candidate(candidate) => Some(candidate.deadline),
-            // Alone, it can only be stopped by its disk.
+            // A leader without followers sends no heartbeats, and only a stalled disk can depose it.
             Role::Leader(leader) if leader.followers.is_empty() => {
                 let stall = (!self.durability.is_settled()).then_some(leader.quorum_check);
-                stall.into_iter().chain(leader.free_at).min()
+                stall.into_iter().chain(leader.old_lease_until).min()
             }
             Role::Leader(leader) => {
                 let due = leader.next_heartbeat.min(leader.quorum_check);
-                Some(leader.free_at.map_or(due, |at| at.min(due)))
+                Some(leader.old_lease_until.map_or(due, |at| at.min(due)))
             }
             Role::Faulted(_) => None,
         }
     }
 
-    /// The replica at a glance.
+    /// A summary of the replica's state.
     #[must_use]
     pub fn status(&self) -> Status {
         Status {
@@ -429,30 +425,30 @@ impl Replica {
         self.report()
     }
 
-    /// Whom it has voted for in its term.
+    /// The candidate that it voted for in the current term.
     #[must_use]
     pub fn vote(&self) -> Option<ReplicaId> {
         self.hard_state.vote
     }
 
-    /// Entries up to here are committed, as far as this replica knows.
+    /// The commit index: the highest entry that this replica knows to be committed.
     #[must_use]
     pub fn commit(&self) -> Index {
         self.commit
     }
 
-    /// Its time-outs.
+    /// Its timeouts.
     #[must_use]
     pub fn timing(&self) -> Timing {
         self.settings.timing
     }
 
-    /// Changes [`Timing::election_delay`], its election delay, from the next time-out on.
+    /// Changes [`Timing::election_delay`], from the next timeout on.
     pub fn set_election_delay(&mut self, election_delay: Duration) {
         self.settings.timing.election_delay = election_delay;
     }
 
-    /// The life of the node it belongs to.
+    /// The incarnation of its process.
     #[must_use]
     pub fn boot(&self) -> BootEpoch {
         self.settings.boot
@@ -464,19 +460,19 @@ impl Replica {
         self.log.last()
     }
 
-    /// Payload bytes of the entries its log holds. Looks at the whole log: not for every step.
+    /// The payload bytes in its log. Scans the whole log, so avoid calling it on every step.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
-        self.log.bytes_behind(self.log.start().index)
+        self.log.bytes_after(self.log.start().index)
     }
 
-    /// Which replica this is.
+    /// The replica's id.
     #[must_use]
     pub fn id(&self) -> ReplicaId {
         self.settings.id
     }
 
-    /// The members in force: those of the newest configuration in the log, committed or not.
+    /// The configuration in force: the newest one in the log, committed or not (thesis, section 4.1).
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
         let in_force =
@@ -485,7 +481,7 @@ impl Replica {
         &newest.expect("the base configuration is never removed").configuration
     }
 
-    /// Where this replica leads: the other members, and up to where their logs are known to be durable and like its own.
+    /// The other members and their match indexes, if this replica leads.
     pub fn followers(&self) -> impl Iterator<Item = (ReplicaId, Index)> {
         let followers = match &self.role {
             Role::Leader(leader) => leader.followers.as_slice(),
@@ -505,29 +501,28 @@ impl Replica {
         }
     }
 
-    /// How long `member` has not answered, if this replica leads.
+    /// The time since `member` last responded, if this replica leads.
     #[doc(hidden)]
     #[must_use]
     pub fn silence_of(&self, now: Now, member: ReplicaId) -> Option<Duration> {
         let Role::Leader(leader) = &self.role else { return None };
-        Some(now.monotonic.since(leader.progress(member)?.heard))
+        Some(now.monotonic.since(leader.progress(member)?.last_heard))
     }
 
-    /// Whether this replica leads and has committed an entry of its term: only then does it know everything that is
-    /// committed.
+    /// Whether this replica leads and has committed an entry of its term. Only then is its commit index known to be current.
     #[must_use]
     pub fn has_committed_in_term(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if self.commit >= leader.first_of_term)
     }
 
-    /// Whether its term says which elections it has voted in: its disk has neither failed nor lost anything.
+    /// Whether its term covers every election that it has voted in: its disk has neither failed nor lost data.
     #[doc(hidden)]
     #[must_use]
     pub fn knows_its_votes(&self) -> bool {
         !self.damaged && !matches!(self.role, Role::Faulted(_))
     }
 
-    /// The voter that this replica, which leads, is handing leadership over to.
+    /// The target of this leader's leadership transfer, if one is in progress.
     #[must_use]
     pub fn handing_over_to(&self) -> Option<ReplicaId> {
         match &self.role {
@@ -536,36 +531,36 @@ impl Replica {
         }
     }
 
-    /// The newest configuration's place in the log.
+    /// The index of the newest configuration.
     pub(super) fn configuration_index(&self) -> Index {
         self.configurations.last().expect("the base configuration is never removed").index
     }
 
-    /// The term of this replica.
+    /// The current term.
     pub(super) fn term(&self) -> Term {
         self.hard_state.term
     }
 
-    /// Whether it may ever stand for election as things are.
+    /// Whether this replica is currently eligible to campaign.
     pub(super) fn may_campaign(&self) -> bool {
-        let whole =
-            !self.damaged && (self.durability.lacking().is_none() || mutant!(CampaignWithLostEntries));
-        whole && (!self.disk_full || mutant!(CampaignWithFullDisk)) && self.may_be_needed()
+        let intact =
+            !self.damaged && (self.durability.repair().is_none() || mutant!(CampaignWithLostEntries));
+        intact && (!self.disk_full || mutant!(CampaignWithFullDisk)) && self.may_be_needed()
     }
 
-    /// Whether this replica can lead, and votes, or others believe so and cannot win without it. Where a change of members
-    /// is in some logs only, the one whose log lets it win may be no voter in its own eyes (thesis, section
-    /// 4.2.2): it was removed, or not promoted yet. Its own vote counts only where its configuration has it.
+    /// Whether this replica is no witness, and is a voter or may be the only electable replica. If a membership change has reached
+    /// only some logs, the most up-to-date one may belong to a replica that is removed, or not yet promoted, in its own
+    /// configuration (thesis, section 4.2.2). Its own vote counts only if that configuration makes it a voter.
     fn may_be_needed(&self) -> bool {
-        let votes = self.configuration().is_voter(self.settings.id)
-            || self.called_upon && !mutant!(NeededNonVoterNeverCampaigns);
-        votes && (!self.settings.witness || mutant!(WitnessCampaigns))
+        let is_voter = self.configuration().is_voter(self.settings.id)
+            || self.needed_as_candidate && !mutant!(NeededNonVoterNeverCampaigns);
+        is_voter && (!self.settings.witness || mutant!(WitnessCampaigns))
     }
 
-    /// The next random number: a function of the seed, the replica and how many were drawn before. Replicas with equal
-    /// seeds, and those whose seeds are their ids, must draw different ones too, or all would stand for election at once.
+    /// The next pseudorandom number: a function of the seed, the replica id and the number of earlier draws. Replicas with equal
+    /// seeds, or with their ids as seeds, must still draw different numbers, or their elections would always collide.
     pub(super) fn draw(&mut self, below: u64) -> u64 {
-        assert!(below > 0, "there is no number below zero");
+        assert!(below > 0, "the range of a draw is not empty");
         self.draws += 1;
         let mut key = <ChaCha8Rng as SeedableRng>::Seed::default();
         key[..8].copy_from_slice(&self.settings.seed.to_le_bytes());
@@ -590,7 +585,7 @@ impl Replica {
 
     /// A message of the current term.
     pub(super) fn message(&self, to: ReplicaId, body: Body) -> Message {
-        assert_ne!(to, self.settings.id, "a replica does not write to itself");
+        assert_ne!(to, self.settings.id, "a replica sends no message to itself");
         Message { from: self.settings.id, to, term: self.term(), body }
     }
 
@@ -613,7 +608,7 @@ impl Replica {
         }
     }
 
-    /// Stops for good: nothing is known of the disk from a failed write on.
+    /// Stops the replica permanently: after a failed write the disk's contents are unknown.
     pub(super) fn fault(&mut self, fault: WriteFault) {
         if !mutant!(FaultedLeaderDropsWaiters) {
             self.end_leadership();

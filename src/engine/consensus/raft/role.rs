@@ -1,4 +1,4 @@
-//! What a replica is, and what it knows only while it is that.
+//! The roles (Raft paper, figure 4), each with its volatile state.
 
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use core::time::Duration;
@@ -9,11 +9,11 @@ use super::{
     message::ReadIndexId,
     progress::{Progress, Window},
     types::{Index, Instant, ReadId, ReplicaId, Round},
-    witness::Witnessed,
+    witness::WitnessState,
 };
 
-/// A replica's role with its data.
-#[allow(clippy::large_enum_variant, reason = "what a leader knows is asked for with every entry")]
+/// A replica's role with its state.
+#[allow(clippy::large_enum_variant, reason = "the leader's state is accessed for every entry")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub(super) enum Role {
@@ -21,7 +21,7 @@ pub(super) enum Role {
     PreCandidate(Candidate),
     Candidate(Candidate),
     Leader(Leader),
-    /// A write failed: nothing is known of the disk from it on.
+    /// A write failed, so the disk's contents are unknown.
     Faulted(WriteFault),
 }
 
@@ -42,46 +42,46 @@ impl Role {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Follower {
     pub(super) leader: Option<Following>,
-    /// When to stand for election, unless a leader is heard of before.
+    /// When the election timeout elapses. Every message from the leader postpones it.
     pub(super) deadline: Instant,
 }
 
-/// The leader that is followed, in the current term.
+/// A follower's state about the leader of the current term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Following {
     pub(super) leader: ReplicaId,
-    /// When it was last heard of.
-    pub(super) heard: Instant,
-    /// How long it may be silent. Drawn once, so that its messages cost no randomness.
-    pub(super) patience: Duration,
-    /// How long it said it would be silent from then on, beside the usual time between its heartbeats.
+    /// When the leader's last message arrived.
+    pub(super) last_heard: Instant,
+    /// The randomized election timeout. Drawn once per leader, so that its messages cost no draws.
+    pub(super) timeout: Duration,
+    /// The extra delay before its next heartbeat that a hibernating leader announced.
     pub(super) silence: Duration,
-    /// Its node's connection was closed since.
+    /// The connection to the leader's node has closed since its last message.
     pub(super) unreachable: bool,
-    /// Every entry up to here is known to equal its log; not necessarily durable.
+    /// The log is known to match the leader's up to here, though it may not be durable yet.
     pub(super) verified: Option<Index>,
-    /// The last index acknowledged to it.
+    /// The last index acknowledged to the leader.
     pub(super) acknowledged: Index,
-    /// Its latest round.
+    /// The leader's latest round.
     pub(super) round: Round,
 }
 
-/// A voter's answer.
+/// A voter's reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Vote {
     Granted,
     Refused,
 }
 
-/// Stands for election, or asks whether it would win one.
+/// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Candidate {
-    /// One answer a voter: repeated messages count once.
+    /// One reply per voter, so that duplicated messages count once.
     pub(super) votes: Vec<(ReplicaId, Vote)>,
-    /// When to give up.
+    /// When this election times out.
     pub(super) deadline: Instant,
-    /// It stands because the leader of the term before wishes it.
-    pub(super) wished_for: bool,
+    /// The previous term's leader started this election with `TimeoutNow`.
+    pub(super) by_transfer: bool,
 }
 
 impl Candidate {
@@ -89,7 +89,7 @@ impl Candidate {
         self.votes.iter().find(|(id, _)| *id == voter).map(|&(_, vote)| vote)
     }
 
-    /// The first answer of a voter counts.
+    /// Records a voter's first reply and ignores later ones.
     pub(super) fn record(&mut self, voter: ReplicaId, vote: Vote) {
         if self.vote_of(voter).is_none() || mutant!(DuplicateVotesCounted) {
             self.votes.push((voter, vote));
@@ -97,100 +97,100 @@ impl Candidate {
     }
 }
 
-/// Leads.
+/// The volatile state of a leader, reinitialized after each election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Leader {
-    /// The first entry of this leadership: once it is committed, so is all before it.
+    /// The index of this term's no-op entry. Committing it commits all earlier entries.
     pub(super) first_of_term: Index,
     /// Every other member, in ascending order.
     pub(super) followers: Vec<(ReplicaId, Progress)>,
-    /// Nothing is committed before: earlier leaders may read by lease until then.
-    pub(super) free_at: Option<Instant>,
-    /// Rounds started.
+    /// Nothing is committed until then, because an earlier leader's log lease may still be valid.
+    pub(super) old_lease_until: Option<Instant>,
+    /// The latest heartbeat round.
     pub(super) round: Round,
     pub(super) next_heartbeat: Instant,
     pub(super) pace: Pace,
-    /// When something last happened that others had to learn.
-    pub(super) active: Instant,
-    /// When to check that a majority is still heard of.
+    /// The time of the last activity, which postpones hibernation.
+    pub(super) last_active: Instant,
+    /// When the next check-quorum is due.
     pub(super) quorum_check: Instant,
     pub(super) reads: Reads,
     pub(super) lease: Lease,
     /// Proposed and not committed.
     pub(super) uncommitted: Window,
-    /// None before a witness is told of anything.
-    pub(super) witnessed: Option<Box<Witnessed>>,
-    /// The follower that has a snapshot for others, or is to have one.
+    /// `None` until the configuration has a witness.
+    pub(super) witness_state: Option<Box<WitnessState>>,
+    /// The follower that was asked to provide snapshots to others.
     pub(super) delegated: Option<Delegated>,
-    /// Leadership is being handed over.
+    /// The leadership transfer in progress.
     pub(super) transfer: Option<Transfer>,
-    /// When a voter was first told to take over. It may do so at any time from then on, however late the
-    /// message comes, so nothing that rests on being the only leader holds for the rest of the term.
-    pub(super) offered: Option<Instant>,
+    /// When `TimeoutNow` was first sent in this term. It may be delayed indefinitely and still start an election, so leases are
+    /// invalid for the rest of the term.
+    pub(super) timeout_now_sent: Option<Instant>,
 }
 
-/// Leadership on its way to another voter.
+/// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Transfer {
     pub(super) to: ReplicaId,
-    /// When to lead on.
+    /// When to abort the transfer.
     pub(super) deadline: Instant,
-    /// The round in which it was last told to stand.
-    pub(super) asked: Option<Round>,
+    /// The round in which `TimeoutNow` was last sent.
+    pub(super) sent_in: Option<Round>,
 }
 
 impl Leader {
-    /// Where a follower stands among them. There are few, so that looking at each is quickest.
+    /// A follower's position in `followers`. There are few, so a linear search is fastest.
     #[inline]
-    pub(super) fn place(&self, replica: ReplicaId) -> Option<usize> {
+    pub(super) fn slot(&self, replica: ReplicaId) -> Option<usize> {
         self.followers.iter().position(|(id, _)| *id == replica)
     }
 
     #[inline]
     pub(super) fn progress(&self, replica: ReplicaId) -> Option<&Progress> {
-        self.place(replica).map(|at| &self.followers[at].1)
+        self.slot(replica).map(|at| &self.followers[at].1)
     }
 
     #[inline]
     pub(super) fn progress_mut(&mut self, replica: ReplicaId) -> Option<&mut Progress> {
-        self.place(replica).map(|at| &mut self.followers[at].1)
+        self.slot(replica).map(|at| &mut self.followers[at].1)
     }
 }
 
-/// How often a leader is heard of.
+/// How often a leader sends heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Pace {
-    /// As `Timing::heartbeat` says.
-    Busy,
-    /// Rarely: its latest heartbeat, at `since`, announced this silence.
-    Rest { since: Instant, silence: Duration },
+    /// Every `Timing::heartbeat`.
+    Active,
+    /// Rarely: the latest heartbeat, at `since`, announced this extra delay.
+    Hibernating { since: Instant, silence: Duration },
 }
 
-/// Who waits for an index.
+/// The requester of a read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Reader {
     /// A read of the leader's own embedder.
-    Here(ReadId),
-    /// All reads that a follower asked for together.
+    Local(ReadId),
+    /// A follower's batch of reads.
     Follower(ReplicaId, ReadIndexId),
 }
 
-/// Reads that wait to be confirmed.
+/// Reads that wait for leadership to be confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Reads {
-    /// Not part of a round yet.
+    /// Reads that wait for the next round.
     pub(super) queued: Vec<Reader>,
-    /// Of a round that is under way: its number, the index they may be served at, the reads.
+    /// For each round in flight: its number, the read index and the reads.
     pub(super) confirming: VecDeque<(Round, Index, Vec<Reader>)>,
     pub(super) count: usize,
 }
 
-/// A follower that is to send others the state.
+/// A follower that sends snapshots on the leader's behalf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Delegated {
     pub(super) to: ReplicaId,
     /// The round in which it was last asked for a snapshot.
-    pub(super) asked: Round,
-    /// What it has.
+    pub(super) requested_in: Round,
+    /// The snapshot that it has ready.
     pub(super) ready: Option<BuiltSnapshot>,
 }

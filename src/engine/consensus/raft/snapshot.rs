@@ -1,8 +1,7 @@
-//! Snapshots: sending a replica the state instead of the log (Raft paper, section 7).
+//! Snapshots, which bring a follower up to date when the entries it needs are compacted (Raft paper, section 7).
 //!
-//! The core decides who needs one, orders the chunks and installs the result; it never sees a
-//! byte. The embedder builds the snapshot from its state machine, holds it under a
-//! [`SnapshotId`], reads chunks from it and stores chunks that arrive.
+//! The core decides who needs a snapshot, sequences the chunks and installs the result, but never sees the bytes. The embedder
+//! builds the snapshot from its state machine, holds it under a [`SnapshotId`], reads outgoing chunks and stores incoming ones.
 
 use alloc::boxed::Box;
 
@@ -12,40 +11,40 @@ use super::{
     types::{Position, SnapshotId},
 };
 
-/// What stands for the log up to a position.
+/// The metadata that replaces a compacted log prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct SnapshotMeta {
-    /// The last entry whose effect the snapshot holds.
+    /// The last entry that the snapshot includes (`lastIncludedIndex`, `lastIncludedTerm`).
     pub position: Position,
-    /// The members in force at that entry.
+    /// The configuration in force at that entry.
     pub configuration: Configuration,
 }
 
 /// A snapshot that can be sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SnapshotDescriptor {
-    /// The sender's name for it.
+    /// The sender's id for the snapshot.
     pub id: SnapshotId,
-    /// What it stands for.
+    /// Its position and configuration.
     pub meta: SnapshotMeta,
     /// Its length in bytes; never zero.
     pub bytes: u64,
 }
 
-/// What the embedder built, or builds, and what arrives.
+/// A replica's own snapshot, and the one that it is receiving.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Snapshots {
     pub(super) building: bool,
     pub(super) latest: Option<BuiltSnapshot>,
-    /// It outlives the leader that sends it: whoever leads next goes on where that one stopped.
+    /// Kept across leader changes, so that the next leader can resume the transfer.
     pub(super) incoming: Option<Box<Incoming>>,
 }
 
-/// A snapshot that is arriving.
+/// A partly received snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Incoming {
     pub(super) snapshot: SnapshotDescriptor,
-    /// Every byte before this one was handed over to be stored.
+    /// Every byte before this one was passed to the embedder.
     pub(super) next_offset: u64,
     /// Every byte before this one is stored.
     pub(super) stored: u64,

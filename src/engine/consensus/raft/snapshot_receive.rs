@@ -1,9 +1,8 @@
-//! Receiving the state instead of the log.
+//! The receiver's side of InstallSnapshot (Raft paper, section 7 and figure 13).
 //!
-//! Chunks are stored in order by the embedder; when all are, one write installs the snapshot, and
-//! only after it is durable the leader is told. Only a follower installs one: what a snapshot
-//! replaces must not be a leader's log. What has arrived is kept while nobody leads, so that a broken
-//! connection does not make a long transfer begin again; a restart does.
+//! The embedder stores the chunks in order. After the last one, a single write installs the snapshot, and the follower acknowledges
+//! it once that is durable. Only a follower installs a snapshot, because a leader's log is append-only. A partial snapshot is kept
+//! while there is no leader, so a long transfer survives a broken connection, but not a restart.
 
 use alloc::boxed::Box;
 
@@ -19,7 +18,7 @@ use super::{
 };
 
 impl Replica {
-    /// A chunk of a snapshot arrived from the leader.
+    /// Handles a chunk from the leader, its delegate, or a repair source.
     pub(super) fn on_snapshot_chunk(
         &mut self,
         now: Now,
@@ -32,19 +31,19 @@ impl Replica {
             return;
         };
         if self.durability.is_installing() {
-            // It is acknowledged when it is there. Meanwhile the leader must not take a long restore for a failure of the
-            // follower that sent it, and begin again with another snapshot.
+            // The snapshot is acknowledged once it is installed. Meanwhile the leader must not mistake a slow restore for a failed
+            // delegate, and start over with another snapshot.
             let is_slow = self
                 .durability
                 .oldest()
-                .is_some_and(|asked| now.monotonic.since(asked) >= self.settings.timing.heartbeat);
+                .is_some_and(|issued_at| now.monotonic.since(issued_at) >= self.settings.timing.heartbeat);
             if is_slow && chunk.delegated && chunk.end() == bytes && position == self.log.start() {
-                self.tell_progress(position, bytes);
+                self.send_snapshot_reply(position, bytes);
             }
             return;
         }
         if position.index <= self.commit {
-            self.already_past();
+            self.skip_stale_snapshot();
             return;
         }
         let same = |incoming: &&mut Box<Incoming>| {
@@ -57,28 +56,28 @@ impl Replica {
                 let snapshot = chunk.snapshot.clone();
                 self.snapshots.incoming.insert(Box::new(Incoming { snapshot, next_offset: 0, stored: 0 }))
             }
-            None => return self.tell_progress(position, 0),
+            None => return self.send_snapshot_reply(position, 0),
         };
         let (next_offset, stored) = (incoming.next_offset, incoming.stored);
         if chunk.offset == next_offset || mutant!(DuplicateChunkStoredTwice) && chunk.offset < next_offset {
             incoming.next_offset = chunk.end();
             self.outputs.push_back(Output::StoreChunk { chunk, payload });
         } else if stored == bytes {
-            // The last part was stored while nobody led.
+            // The last chunk was stored while there was no leader.
             self.install_incoming(now);
         } else if self.followed().is_some()
             || chunk.offset > next_offset
             || chunk.offset == 0 && stored > 0
             || mutant!(DuplicateChunksMultiply)
         {
-            self.tell_progress(position, stored);
+            self.send_snapshot_reply(position, stored);
         }
-        // Who gives the state while nobody leads answers each answer with a part: were a repeated part answered as well, there
-        // would be ever more of both. It begins again when it is asked again.
+        // A repair source answers each reply with a chunk, so replying to its duplicates would multiply both. It resumes on the
+        // next repair request.
     }
 
-    /// Committed entries equal the leader's: acknowledge them instead of a state we are past.
-    pub(super) fn already_past(&mut self) {
+    /// Ignores a snapshot at or below the commit index. Committed entries match the leader's, so they are acknowledged instead.
+    pub(super) fn skip_stale_snapshot(&mut self) {
         self.snapshots.incoming = None;
         if self.followed().is_some() {
             self.acknowledge_committed(self.commit.min(self.durability.durable()));
@@ -88,36 +87,36 @@ impl Replica {
     fn acknowledge_committed(&mut self, reached: Index) {
         let following = self.following_mut();
         let (leader, round) = (following.leader, following.round);
-        self.send_in_term(
+        self.send_when_term_durable(
             leader,
             Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(reached), round }),
         );
     }
 
-    /// Who hears how much there is: the leader, or one who gives the state while nobody leads.
-    fn sender_of_state(&self) -> Option<ReplicaId> {
-        self.followed().map(|(leader, _)| leader).or_else(|| self.giver())
+    /// The recipient of snapshot replies: the leader, or the repair source if there is no leader.
+    fn snapshot_sender(&self) -> Option<ReplicaId> {
+        self.followed().map(|(leader, _)| leader).or_else(|| self.snapshot_source())
     }
 
-    fn tell_progress(&mut self, position: Position, next_offset: u64) {
-        if let Some(sender) = self.sender_of_state() {
-            self.send_in_term(sender, Body::SnapshotReply(SnapshotReply { position, next_offset }));
+    fn send_snapshot_reply(&mut self, position: Position, next_offset: u64) {
+        if let Some(sender) = self.snapshot_sender() {
+            self.send_when_term_durable(sender, Body::SnapshotReply(SnapshotReply { position, next_offset }));
         }
     }
 
-    /// The embedder stored a chunk.
+    /// Reports a stored chunk to the sender, or installs the snapshot if it was the last.
     pub(super) fn chunk_stored(&mut self, now: Now, position: Position, next_offset: u64) {
         let known = |incoming: &&mut Box<Incoming>| {
             incoming.snapshot.meta.position == position && next_offset <= incoming.next_offset
         };
         let Some(incoming) = self.snapshots.incoming.as_mut().filter(known) else { return };
-        // Reports may overtake each other.
+        // Completions may be reordered.
         incoming.stored =
             if mutant!(LateReportRewindsChunks) { next_offset } else { incoming.stored.max(next_offset) };
         let stored = incoming.stored;
         if stored < incoming.snapshot.bytes {
-            self.tell_progress(position, stored);
-        } else if self.sender_of_state().is_some() {
+            self.send_snapshot_reply(position, stored);
+        } else if self.snapshot_sender().is_some() {
             self.install_incoming(now);
         }
     }
@@ -128,15 +127,15 @@ impl Replica {
         }
     }
 
-    /// Has a snapshot take the place of the log up to its position.
+    /// Installs a snapshot. If the log contains its last entry, later entries are retained. Otherwise the whole log is discarded.
     pub(super) fn install(&mut self, now: Now, meta: SnapshotMeta) {
         let position = meta.position;
         if position.index <= self.commit {
-            self.already_past();
+            self.skip_stale_snapshot();
             return;
         }
         if position.index <= self.verified() && !self.log.holds(position) {
-            // No leader takes back what it sent in its own term.
+            // A leader never contradicts entries that it has sent in its term.
             self.counters.hostile += 1;
             return;
         }
@@ -146,12 +145,12 @@ impl Replica {
         } else {
             let replaces = self.log.last().index > position.index;
             self.log = LogMeta::starting_at(position);
-            self.durability.cut(Index(1));
+            self.durability.truncate(Index(1));
             self.configurations.clear();
             replaces.then_some(position.index.next())
         };
         self.configurations.retain(|entry| entry.index > position.index);
-        // With both halves, where the group is leaving one: it is elected and committed by both.
+        // A joint configuration keeps both halves, because elections and commits need both.
         let mut configuration = meta.configuration.clone();
         if mutant!(SnapshotDropsOutgoingVoters) {
             configuration.outgoing.clear();
@@ -160,8 +159,8 @@ impl Replica {
         self.configurations.insert(0, base);
         self.commit = position.index;
         self.forget_ages(Index::ZERO);
-        self.note_age(now, position.index, None);
-        // The snapshot's state is installed with the write itself: there is nothing to apply.
+        self.record_age(now, position.index, None);
+        // The write itself restores the state machine, so there is nothing to apply.
         self.announced = position.index;
         self.outputs.push_back(Output::Members(self.configuration().clone()));
         if self.followed().is_some() {
@@ -174,11 +173,11 @@ impl Replica {
         }
     }
 
-    /// What was received cannot be used: it is fetched again from the beginning.
+    /// Discards a damaged incoming snapshot, and has the transfer restart from offset zero.
     pub(super) fn snapshot_damaged(&mut self, position: Position) {
         let damaged = |incoming: &mut Box<Incoming>| incoming.snapshot.meta.position == position;
         if self.snapshots.incoming.take_if(damaged).is_some() {
-            self.tell_progress(position, 0);
+            self.send_snapshot_reply(position, 0);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a new replica starts from, without writing out every field.
+//! Constructors for the settings and the initial state of a new replica.
 
 use super::{
     configuration::{Configuration, ConfigurationError},
@@ -12,8 +12,8 @@ use super::{
 const GENESIS: Position = Position::new(Index(1), Term(1));
 
 impl SnapshotMeta {
-    /// The applied index of a state machine that has applied commands up to `applied`, beside a log that begins here. The
-    /// initial state counts as applied although no command stands for it.
+    /// The applied index of a state machine that has applied commands up to `applied`, for a log that starts here. The initial
+    /// state counts as applied although it has no command.
     #[doc(hidden)]
     pub fn covering(&self, applied: Index) -> Index {
         if self.position == GENESIS { applied.max(GENESIS.index) } else { applied }
@@ -21,19 +21,19 @@ impl SnapshotMeta {
 }
 
 impl Settings {
-    /// A voter with the default time-outs and bounds. Any seed will do: replicas with equal ones draw different time-outs.
+    /// A voter with the default timeouts and limits. Any seed will do: replicas with equal seeds still draw different timeouts.
     #[must_use]
     pub fn new(id: ReplicaId, boot: BootEpoch, seed: u64) -> Self {
         Self { id, boot, seed, timing: Timing::default(), limits: Limits::default(), witness: false }
     }
 
-    /// The same with other time-outs.
+    /// Replaces the timeouts.
     #[must_use]
     pub fn with_timing(self, timing: Timing) -> Self {
         Self { timing, ..self }
     }
 
-    /// The same with other bounds.
+    /// Replaces the limits.
     #[must_use]
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
@@ -41,11 +41,11 @@ impl Settings {
 }
 
 impl Restored {
-    /// What each of the first voters of a group starts from, the same for all of them: as if a snapshot of the empty state
-    /// at index 1, term 1 were installed.
+    /// The bootstrap state, identical for all initial voters of a group: as if a snapshot of the empty state machine were installed
+    /// at index 1, term 1.
     ///
     /// # Errors
-    /// Where these are no voters.
+    /// If the voters are not a valid configuration.
     pub fn founder(voters: impl IntoIterator<Item = ReplicaId>) -> Result<Self, ConfigurationError> {
         let position = GENESIS;
         let configuration = Configuration::of_voters(voters)?;

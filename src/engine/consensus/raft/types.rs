@@ -1,7 +1,6 @@
-//! The numbers of the protocol, each a type of its own.
+//! Newtypes for the protocol's ids, counters and times.
 //!
-//! Absence is always an [`Option`]; zero is a number like any other, except that the log's first
-//! index is 1, so that [`Position::ZERO`] stands before every entry.
+//! Absence is always an [`Option`], never zero. The log's first index is 1, so that [`Position::ZERO`] precedes every entry.
 
 use core::{fmt, num::NonZeroU32, ops::Add, time::Duration};
 
@@ -33,12 +32,12 @@ number! {
     GroupId, u32, "g"
 }
 number! {
-    /// One replica of one group, for ever: minted by the meta group, never reused. A node whose
-    /// disk was wiped comes back under new numbers, because it forgot what the old ones promised.
+    /// One replica of one group. The meta group assigns ids and never reuses them. A node whose disk was wiped rejoins under new
+    /// ids, because it has forgotten its votes and acknowledgements.
     ReplicaId, u64, "r"
 }
 number! {
-    /// One node's data directory: what a peer stream connects to. Minted like a [`ReplicaId`].
+    /// One node's data directory, which is what a peer stream connects to. Assigned like a [`ReplicaId`].
     PeerId, u64, "n"
 }
 number! {
@@ -46,28 +45,29 @@ number! {
     Term, u64, "t"
 }
 number! {
-    /// The place of an entry in a group's log. The first entry has index 1.
+    /// A log index. The first entry has index 1.
     Index, u64, "i"
 }
 number! {
-    /// A leader's own count of its read rounds (see the `read` module).
+    /// The sequence number of a leader's heartbeat broadcast. Replies echo it, which shows that they were sent after that broadcast
+    /// (see the `read` module).
     Round, u64, "round "
 }
 number! {
-    /// Names payload bytes that the embedder holds. The core only passes it through.
+    /// A handle to payload bytes that the embedder holds. Opaque to the core.
     PayloadId, u64, "payload "
 }
 number! {
-    /// Names a read of the embedder. The core only passes it through.
+    /// The embedder's id for a read. Opaque to the core.
     ReadId, u64, "read "
 }
 number! {
-    /// Names a snapshot that the embedder built and holds.
+    /// A handle to a snapshot that the embedder built and holds.
     SnapshotId, u64, "snapshot "
 }
 number! {
-    /// How often this data directory was opened. Grows by at least one with every start; part of
-    /// each [`WriteToken`], so that a completion from an earlier life changes nothing.
+    /// The incarnation number of a process, which grows with every start on a data directory. Each [`WriteToken`] carries it, so
+    /// that a completion from an earlier incarnation is ignored.
     BootEpoch, u64, "boot "
 }
 
@@ -120,7 +120,7 @@ impl Round {
 /// Matching, Raft paper section 5.3).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Position {
-    /// Where the entry stands.
+    /// The entry's index.
     pub index: Index,
     /// The term of the leader that created it.
     pub term: Term,
@@ -162,13 +162,13 @@ impl fmt::Debug for Position {
     }
 }
 
-/// A reading of the embedder's monotonic clock, in nanoseconds since a moment it chose. It never
-/// runs backwards while the node lives and is compared only with readings of the same node.
+/// A reading of the embedder's monotonic clock, in nanoseconds since an arbitrary origin. It never decreases while the process
+/// runs, and is compared only with readings of the same node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Instant(pub u64);
 
 impl Instant {
-    /// How long ago `earlier` was; zero where it is not earlier.
+    /// The time since `earlier`, saturating at zero.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -190,52 +190,51 @@ impl fmt::Debug for Instant {
     }
 }
 
-/// True time lies within these bounds: unix nanoseconds, both included.
+/// Inclusive bounds on true time, in Unix nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct WallInterval {
-    /// It is certainly not earlier than this.
+    /// The lower bound.
     pub earliest: u64,
-    /// It is certainly not later than this.
+    /// The upper bound.
     pub latest: u64,
 }
 
 /// The time at which an input is handled. The core has no clock of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Now {
-    /// Decides time-outs.
+    /// Drives timeouts.
     pub monotonic: Instant,
-    /// Bounded wall time, where the embedder has it: needed for reads inherited by a new leader,
-    /// for nothing else.
+    /// Bounded wall time, if the embedder has it. Needed only for reads under an inherited lease.
     pub wall: Option<WallInterval>,
 }
 
-/// The time since any fixed moment of a monotonic clock, without wall time.
+/// Converts a monotonic clock's elapsed time, without wall time.
 impl From<Duration> for Now {
     fn from(elapsed: Duration) -> Self {
         Self { monotonic: Instant::default() + elapsed, wall: None }
     }
 }
 
-/// How long a voter promises to help elect nobody, on its own clock (see the `lease` module): whole
-/// milliseconds, at least one, at most [`PROMISE_MAX`].
+/// The duration of a lease promise: how long a voter neither votes nor campaigns, on its own clock (see the `lease` module). Whole
+/// milliseconds, from one to [`PROMISE_MAX`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Promise(NonZeroU32);
 
 impl Promise {
-    /// A promise of this length, where there can be one.
+    /// A promise of this duration, or `None` if it is out of range.
     #[must_use]
     pub fn from_millis(millis: u32) -> Option<Self> {
         let millis = NonZeroU32::new(millis)?;
         (Duration::from_millis(u64::from(millis.get())) <= PROMISE_MAX).then_some(Self(millis))
     }
 
-    /// Its length in milliseconds.
+    /// The duration in milliseconds.
     #[must_use]
     pub const fn millis(self) -> u32 {
         self.0.get()
     }
 
-    /// Its length.
+    /// The duration.
     #[must_use]
     pub const fn duration(self) -> Duration {
         Duration::from_millis(self.0.get() as u64)
@@ -251,22 +250,21 @@ impl fmt::Debug for Promise {
 /// What must survive a crash besides the log (Raft paper, figure 2: persistent state).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct HardState {
-    /// The latest term this replica has seen.
+    /// The latest term this replica has seen (`currentTerm`).
     pub term: Term,
-    /// Whom it voted for in that term.
+    /// The candidate that got its vote in that term (`votedFor`).
     pub vote: Option<ReplicaId>,
-    /// The longest promise to a leader that may still be in force: after a restart the replica helps to elect
-    /// nobody for so long.
+    /// The longest lease promise that may still be in force. After a restart the replica waits this long before it votes or campaigns.
     pub promise: Option<Promise>,
 }
 
-/// Names one write; answered by `Persisted`.
+/// Identifies one write, which `Persisted` completes.
 #[must_use = "a write that is never reported durable stops its replica"]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WriteToken {
-    /// The life of the process the write belongs to.
+    /// The incarnation that issued the write.
     pub boot: BootEpoch,
-    /// Its place among the writes of that life. Writes of one replica are totally ordered.
+    /// The sequence number within that incarnation. A replica's writes are totally ordered.
     pub sequence: u64,
 }
 

@@ -6,8 +6,8 @@ use super::{
 };
 
 fn heartbeat() -> impl Strategy<Value = Body> {
-    (number(), number(), number(), 0..20_000_u32, any::<bool>()).prop_map(|(a, b, c, millis, ask)| {
-        if ask {
+    (number(), number(), number(), 0..20_000_u32, any::<bool>()).prop_map(|(a, b, c, millis, is_request)| {
+        if is_request {
             Body::Heartbeat(Heartbeat {
                 commit: Index(a),
                 round: Round(b),
@@ -17,7 +17,7 @@ fn heartbeat() -> impl Strategy<Value = Body> {
             })
         } else {
             let verified = (b > 0).then_some(Index(b));
-            Body::HeartbeatReply(HeartbeatReply { round: Round(a), verified, promised: ask })
+            Body::HeartbeatReply(HeartbeatReply { round: Round(a), verified, promised: is_request })
         }
     })
 }
@@ -93,9 +93,9 @@ fn the_format_is_the_one_that_was_published() {
     let (from, to, term) = (ReplicaId(1), ReplicaId(300), Term(7));
     let of = |body| hex(&Message { from, to, term, body });
     let last = Position::new(Index(5), Term(6));
-    let ask =
+    let request =
         RequestVote { ballot: VoteKind::Vote, campaign_term: term, last, reason: CampaignReason::LeaderLost };
-    assert_eq!(of(Body::RequestVote(ask)), "0101ac0207000107050600");
+    assert_eq!(of(Body::RequestVote(request)), "0101ac0207000107050600");
     let append = Append {
         prev: last,
         entries: EntryRange { first: Index(6), bytes: 9, runs: TermRuns::one(Position::new(Index(8), term)) },
@@ -110,7 +110,7 @@ fn the_format_is_the_one_that_was_published() {
 }
 
 #[test]
-fn what_no_replica_says_is_refused() {
+fn invalid_encodings_are_refused() {
     let good = Message {
         from: ReplicaId(1),
         to: ReplicaId(2),
@@ -119,7 +119,7 @@ fn what_no_replica_says_is_refused() {
     };
     let mut bytes = good.encode();
     bytes.push(0);
-    assert_eq!(Message::decode(&bytes), Err(MessageError::Malformed), "something behind it");
+    assert_eq!(Message::decode(&bytes), Err(MessageError::Malformed), "trailing bytes");
     bytes[0] = 9;
     assert_eq!(Message::decode(&bytes), Err(MessageError::Version(9)));
     assert_eq!(Message::decode(&[]), Err(MessageError::Malformed));
