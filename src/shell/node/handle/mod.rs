@@ -243,8 +243,8 @@ pub enum Lifetime {
     Service,
 }
 
-/// A cheap reference to a running node's driver, for one layout of a database. It takes local group ids, so [`GroupId::META`] stands for the
-/// database's control group.
+/// A cheap reference to a running node's driver, for one layout of a database. It takes local group ids, so [`GroupId::META`] stands for
+/// the database's control group.
 #[derive(Clone, Debug)]
 pub struct NodeHandle {
     pub commands: mpsc::Sender<Command>,
