@@ -14,6 +14,6 @@ impl Client {
             let absent = absence::names(answer.metadata());
             Ok(answer.map(|members| (members, absent)))
         };
-        self.ask(None, call).await
+        self.call_read(None, call).await
     }
 }

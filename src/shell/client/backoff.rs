@@ -1,14 +1,13 @@
-//! The pause before another attempt: it doubles, and half of it is drawn, so that clients which
-//! failed together do not come back together.
+//! Exponential backoff with jitter. Half of each pause is random, so that clients that failed together do not retry together.
 
 use std::time::Duration;
 
 use kotoba_runtime::random;
 
-const FIRST: Duration = Duration::from_millis(10);
-const LONGEST: Duration = Duration::from_millis(500);
+const INITIAL_PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// The pauses of one request.
+/// The backoff state of one request.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backoff {
     attempts: u32,
@@ -19,16 +18,16 @@ impl Backoff {
     pub(super) fn next(&mut self) -> Duration {
         let full = self.ceiling();
         self.attempts = self.attempts.saturating_add(1);
-        full / 2 + (full / 2).mul_f64(share())
+        full / 2 + (full / 2).mul_f64(jitter())
     }
 
     fn ceiling(self) -> Duration {
-        FIRST.saturating_mul(1 << self.attempts.min(10)).min(LONGEST)
+        INITIAL_PAUSE.saturating_mul(1 << self.attempts.min(10)).min(PAUSE_MAX)
     }
 }
 
-/// A number in `[0, 1)`. Without randomness the pauses are merely equal.
-fn share() -> f64 {
+/// A random number in `[0, 1)`, or 0 if the system has no randomness.
+fn jitter() -> f64 {
     f64::from(random::u32().unwrap_or(0)) / (f64::from(u32::MAX) + 1.0)
 }
 
@@ -44,6 +43,6 @@ mod tests {
             let pause = backoff.next();
             assert!(pause >= ceiling / 2 && pause <= ceiling, "attempt {attempt}: {pause:?} of {ceiling:?}");
         }
-        assert_eq!(backoff.ceiling(), LONGEST);
+        assert_eq!(backoff.ceiling(), PAUSE_MAX);
     }
 }

@@ -29,9 +29,9 @@ use tokio::{
 };
 use tonic::transport::Endpoint;
 
-/// A silent connection is pinged this often, and given up after the same time.
+/// The ping interval of an idle connection, and the timeout for the reply.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// The first byte of a TLS record that says what is wrong.
+/// The content type of a TLS alert record.
 const TLS_ALERT: u8 = 21;
 const WINDOW_BYTES: u32 = 4 << 20;
 
@@ -44,7 +44,7 @@ pub(super) struct Channels {
     tls: Option<Tls>,
     pub(super) signature: Signature,
     open: Mutex<BTreeMap<String, Signed>>,
-    /// Who has answered anything: the TLS handshake with them is over.
+    /// Nodes that have responded, which proves that the TLS handshake succeeded.
     answered: Mutex<BTreeSet<String>>,
 }
 
@@ -58,7 +58,7 @@ impl Channels {
         Ok(Self { connect_timeout, tls, signature, open: Mutex::default(), answered: Mutex::default() })
     }
 
-    /// The connection to this `HOST:PORT`; it is made in the background.
+    /// The channel to `HOST:PORT`, which connects lazily.
     pub(super) fn channel(&self, address: &str) -> Result<Signed, ClusterError> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = open.get(address) {
@@ -99,26 +99,24 @@ impl Channels {
         Ok(UserServiceClient::new(self.channel(address)?))
     }
 
-    /// Whether a connection to this node may still turn out to be refused: with TLS 1.3 this side hears of
-    /// it only after it has begun to send.
+    /// Whether this node may still reject the handshake. With TLS 1.3 the client learns that only after it has begun to send.
     pub(super) fn may_be_refused(&self, address: &str) -> bool {
         self.is_secure() && !self.answered.lock().unwrap_or_else(PoisonError::into_inner).contains(address)
     }
 
-    /// The node answered.
-    pub(super) fn has_answered(&self, address: &str) {
+    pub(super) fn record_response(&self, address: &str) {
         if self.is_secure() {
             self.answered.lock().unwrap_or_else(PoisonError::into_inner).insert(address.to_owned());
         }
     }
 
-    /// Whether connections are secured.
+    /// Whether connections use TLS.
     pub(super) fn is_secure(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Why a node that is there closes every connection at once, where TLS is the likely reason.
-    pub(super) async fn why_closed(&self, address: &str) -> Option<&'static str> {
+    /// Explains why a reachable node closes every connection at once, if TLS is the likely reason.
+    pub(super) async fn diagnose_close(&self, address: &str) -> Option<&'static str> {
         if self.tls.is_some() {
             return Some("closes secure connections at once: it may not accept this side's certificate");
         }
@@ -146,7 +144,7 @@ impl Channels {
     }
 }
 
-/// What a node answers to plain HTTP/2.
+/// The first byte of a node's reply to a plaintext HTTP/2 preface.
 async fn first_byte(address: &str) -> io::Result<u8> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await?;

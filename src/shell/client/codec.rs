@@ -1,7 +1,7 @@
 //! The codec of the write stream: a request is encoded once, however often it is sent.
 //!
-//! Protobuf lets a message be continued by appending fields, so the one field that changes from sending
-//! to sending, `acked_below`, is written behind the encoded rest.
+//! Protobuf messages can be extended by appending fields. So `acked_below`, the only field that changes between retries, is appended to the
+//! encoded request.
 
 use bytes::{Buf as _, BufMut, Bytes};
 use kotoba_db_cluster_proto::v1;
@@ -14,7 +14,7 @@ use tonic::{
 /// Tag of `ClientRequest.acked_below`.
 const ACKED_BELOW_TAG: u32 = 4;
 
-/// A request on its way.
+/// A request that is ready to send.
 #[derive(Clone, Debug)]
 pub(super) struct EncodedRequest {
     /// The `ClientRequest` without `acked_below`.

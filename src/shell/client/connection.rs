@@ -31,21 +31,21 @@ use tonic::Status;
 use super::{
     backoff::Backoff,
     channels::{Channels, Service, check_address},
-    failure::{self, Purpose, RequestName, Trace},
+    failure::{self, CallKind, RequestName, RetryState},
     health::PROBE_INTERVAL,
     options::ClientOptions,
     routes::Routes,
     session::{RequestIds, random_client_id},
 };
 
-/// What a write came to. Prints as the entity's CID.
+/// The result of a write. Prints as the entity's CID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// The entity's identity: the CID of its first block.
     pub cid: String,
-    /// The CID of its content now.
+    /// The CID of its current version.
     pub version: String,
-    /// Where the entity lives; a write or read that says so saves the cluster a look-up.
+    /// The entity's partition. Passing it to later calls saves the cluster a lookup.
     pub partition: PartitionId,
     /// The write's position in the log of that partition.
     pub index: u64,
@@ -57,16 +57,16 @@ impl fmt::Display for Receipt {
     }
 }
 
-/// What is known of a write that a node took and has yet to deliver.
+/// A write that a node has queued and not yet delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queued {
-    /// The entity's identity. That of a new edge is not known before: it depends on the nodes at its ends.
+    /// The entity's identity. Unknown for a new edge, whose CID depends on its endpoints.
     pub cid: Option<String>,
 }
 
 impl Queued {
-    fn of(taken: Receipt) -> Self {
-        Self { cid: Some(taken.cid).filter(|cid| !cid.is_empty()) }
+    fn of(receipt: Receipt) -> Self {
+        Self { cid: Some(receipt.cid).filter(|cid| !cid.is_empty()) }
     }
 }
 
@@ -98,12 +98,12 @@ pub struct Client {
     pub(super) shared: Arc<Shared>,
 }
 
-/// What belongs to one session.
+/// The state of one client session.
 #[derive(Debug)]
 struct Session {
     client_id: String,
     ids: Mutex<RequestIds>,
-    /// The largest number that an answer has named.
+    /// The highest timestamp seen in a response.
     after: AtomicU64,
 }
 
@@ -129,7 +129,7 @@ pub(super) struct Shared {
     /// The name that [`Client::database`] was given.
     pub(super) database: OnceLock<String>,
     routes: Mutex<Routes>,
-    /// The cluster is being asked for its nodes.
+    /// Whether a route refresh is in flight.
     refreshing: AtomicBool,
     owner: std::sync::Weak<()>,
     /// A task probes the nodes in the background.
@@ -138,24 +138,24 @@ pub(super) struct Shared {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A holder never leaves these small values half changed.
+    // These small values are never left half updated, so poisoning is harmless.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Client {
-    /// Prepares to talk to the cluster that these nodes (`HOST:PORT`) belong to, and asks one of them
-    /// for the others. A cluster that does not answer now is no error yet: every call tries again.
+    /// Creates a client from seed addresses (`HOST:PORT`), and discovers the other nodes. An unreachable cluster is not an error yet: every
+    /// call retries.
     ///
     /// # Errors
-    /// Where an address, the client id or a TLS file cannot be used.
+    /// If an address, the client id or a TLS file cannot be used.
     pub async fn connect(endpoints: Vec<String>, options: ClientOptions) -> Result<Self, ClusterError> {
         Self::connect_signed(endpoints, options, Signature::default()).await
     }
 
-    /// The same as a user. A cluster without users takes any.
+    /// Like [`Client::connect`], authenticated as a user. A cluster without users accepts any credentials.
     ///
     /// # Errors
-    /// As of [`Client::connect`]. A wrong password is the error of each call: [`ErrorCode::Unauthenticated`].
+    /// As for [`Client::connect`]. With a wrong password, each call fails with [`ErrorCode::Unauthenticated`].
     pub async fn connect_as(
         endpoints: Vec<String>,
         options: ClientOptions,
@@ -170,9 +170,9 @@ impl Client {
         signature: Signature,
     ) -> Result<Self, ClusterError> {
         let client = Self::unconnected(endpoints, options, signature)?;
-        let patience = client.shared.options.connect_timeout;
-        // Best effort: without it the first calls take one hop more.
-        let _ = timeout(patience, client.refresh()).await;
+        let time_limit = client.shared.options.connect_timeout;
+        // Best effort: without routes, the first calls take an extra hop.
+        let _ = timeout(time_limit, client.refresh()).await;
         Ok(client)
     }
 
@@ -203,15 +203,15 @@ impl Client {
         Ok(Self { _owner: Some(owner), session: Arc::new(session), shared: Arc::new(shared) })
     }
 
-    /// Another session over the same connections: of this name, else of a random one.
+    /// Opens another session over the same connections, with this client id or a random one.
     ///
     /// # Errors
-    /// Where the name is empty or too long.
+    /// If the id is empty or too long.
     pub fn session(&self, client_id: Option<String>) -> Result<Self, ClusterError> {
         Ok(Self { session: Arc::new(Session::new(client_id)?), ..self.clone() })
     }
 
-    /// The session's name.
+    /// The session's client id.
     #[must_use]
     pub fn client_id(&self) -> &str {
         &self.session.client_id
@@ -223,23 +223,23 @@ impl Client {
         self.routes().addresses().to_vec()
     }
 
-    /// The partitions of the cluster, where a node has told them.
+    /// The partition count, once a node has reported it.
     #[must_use]
     pub fn partition_count(&self) -> Option<u32> {
         Some(self.routes().partition_count()).filter(|count| *count > 0)
     }
 
-    /// Where the node that is believed to lead a partition listens.
+    /// The address of a partition's last known leader.
     #[must_use]
     pub fn leader_of(&self, partition: PartitionId) -> Option<String> {
         self.routes().leader_of(partition).map(str::to_owned)
     }
 
-    /// Carries out one write. `partition` is where the entity lives, as its receipt said, where known.
+    /// Executes one write. `partition` is the entity's partition from an earlier receipt, if known.
     ///
     /// # Errors
-    /// A refusal is definite. [`ErrorCode::UnknownOutcome`]: it may have taken effect. Everything whose
-    /// exit status is *unavailable* besides: it has not.
+    /// A refusal is definite. After [`ErrorCode::UnknownOutcome`] the write may have taken effect. After any other error whose exit status
+    /// is *unavailable*, it has not.
     pub async fn execute(
         &self,
         operation: v1::Operation,
@@ -248,13 +248,12 @@ impl Client {
         self.write(None, operation, partition, v1::Consistency::Strong).await
     }
 
-    /// Carries out one write under a request id of the caller's own, above 0. To repeat a request whose
-    /// outcome is unknown, give its id and the same operation, in a session of the same client id: it takes
-    /// effect at most once, and what comes back is the first outcome. The session tells the cluster that a
-    /// request is done with only when its outcome is known.
+    /// Executes one write with the caller's request id, which must be above 0. To retry a request whose outcome is unknown, pass the same
+    /// id and operation in a session with the same client id: it takes effect at most once, and returns the first outcome. The session
+    /// acknowledges a request to the cluster only once its outcome is known.
     ///
     /// # Errors
-    /// As of [`Client::execute`]; an id that was used for another operation.
+    /// As for [`Client::execute`], and if the id was used for another operation.
     pub async fn execute_as(
         &self,
         request_id: u64,
@@ -264,12 +263,11 @@ impl Client {
         self.write(Some(request_id), operation, partition, v1::Consistency::Strong).await
     }
 
-    /// Carries out one write with labels, types of properties or an edge's key, under a request id of the caller's own where
-    /// one is given. Also tells whether the entity was created, changed or there already, which a cluster below feature level 4
-    /// may not know.
+    /// Executes one write with labels, property types or an edge key, optionally with the caller's request id. Also reports whether the
+    /// entity was created, changed or already present, which a cluster below feature level 4 may not know.
     ///
     /// # Errors
-    /// As of [`Client::execute_as`]; marks where the cluster has a lower level.
+    /// As for [`Client::execute_as`], and if there are marks and the cluster is below level 4.
     pub async fn execute_marked(
         &self,
         request_id: Option<u64>,
@@ -283,33 +281,32 @@ impl Client {
         self.write_marked(request_id, operation, marks, partition, v1::Consistency::Strong).await
     }
 
-    /// Whether all members can do feature level 4. One that cannot would leave marks out without a word.
+    /// Whether all members support feature level 4. An older member would silently drop marks.
     #[doc(hidden)]
     pub async fn takes_marks(&self) -> Result<bool, ClusterError> {
         if self.shared.takes_marks.load(Ordering::Relaxed) {
             return Ok(true);
         }
         let (status, needed) = (self.status().await?, kotoba_base::level::FeatureLevel::CATALOGUE.number());
-        let is_about_to = status.nodes.iter().all(|node| node.feature_level >= needed);
+        let all_support = status.nodes.iter().all(|node| node.feature_level >= needed);
         self.shared.takes_marks.store(status.feature_level >= needed, Ordering::Relaxed);
-        Ok(status.feature_level >= needed || is_about_to)
+        Ok(status.feature_level >= needed || all_support)
     }
 
-    /// Later writes come after it.
-    pub(super) fn hear_of_number(&self, number: u64) {
-        self.session.after.fetch_max(number, Ordering::Relaxed);
+    /// Orders this session's later writes after `timestamp`.
+    pub(super) fn observe_timestamp(&self, timestamp: u64) {
+        self.session.after.fetch_max(timestamp, Ordering::Relaxed);
     }
 
     pub(super) fn after(&self) -> u64 {
         self.session.after.load(Ordering::Relaxed)
     }
 
-    /// Gives a write to whichever node takes it, without waiting until it is carried out: also where a partition has no
-    /// quorum. Until it is delivered it is as safe as that node's disk. Writes on one entity that the same node took
-    /// take effect in their order.
+    /// Queues a write on any node without waiting for it to be applied, so it works without a quorum. Until delivery it is only as durable
+    /// as that node's disk. Writes to one entity through the same node apply in order.
     ///
     /// # Errors
-    /// As of [`Client::execute`]. What the partition refuses later, only the node tells: `kotoba-cluster refused list`.
+    /// As for [`Client::execute`]. If the partition refuses the write later, only that node reports it: `kotoba-cluster refused list`.
     pub async fn queue(
         &self,
         operation: v1::Operation,
@@ -318,10 +315,10 @@ impl Client {
         self.write(None, operation, partition, v1::Consistency::Eventual).await.map(Queued::of)
     }
 
-    /// The same under a request id of the caller's own: see [`Client::execute_as`].
+    /// Like [`Client::queue`], with the caller's request id: see [`Client::execute_as`].
     ///
     /// # Errors
-    /// As of [`Client::queue`]; an id that was used for another operation.
+    /// As for [`Client::queue`], and if the id was used for another operation.
     pub async fn queue_as(
         &self,
         request_id: u64,
@@ -351,15 +348,15 @@ impl Client {
     ) -> Result<(Receipt, Option<Change>), ClusterError> {
         convert::check_depth(&operation)?;
         let ids = &self.session.ids;
-        let (request_id, abandoned) = match request_id {
+        let (request_id, on_drop) = match request_id {
             Some(0) => return Err(ClusterError::new(ErrorCode::MalformedValue, "request ids begin at 1")),
             Some(request_id) => {
                 lock(ids).begin_as(request_id);
-                (request_id, Abandoned::Keep)
+                (request_id, OnDrop::Keep)
             }
-            None => (lock(ids).begin(), Abandoned::End),
+            None => (lock(ids).begin(), OnDrop::End),
         };
-        let mut under_way = UnderWay { ids, request_id, abandoned };
+        let mut guard = RequestIdGuard { ids, request_id, on_drop };
         let request = v1::ClientRequest {
             client_id: self.session.client_id.clone(),
             request_id,
@@ -370,21 +367,21 @@ impl Client {
             marks: (!marks.is_empty()).then(|| marks_to_wire(marks)),
             ..Default::default()
         };
-        // Any node takes what may be carried out later.
-        let leads = partition.filter(|_| consistency != v1::Consistency::Eventual);
-        let outcome = self.repeat_until_answered(request, leads).await;
+        // Any node can queue a write, so it need not go to the leader.
+        let route = partition.filter(|_| consistency != v1::Consistency::Eventual);
+        let outcome = self.write_with_retries(request, route).await;
         let unknown = outcome.as_ref().is_err_and(|error| error.code().effect() == Effect::Unknown);
-        under_way.abandoned = if unknown { Abandoned::Keep } else { Abandoned::End };
+        guard.on_drop = if unknown { OnDrop::Keep } else { OnDrop::End };
         outcome
     }
 
-    async fn repeat_until_answered(
+    async fn write_with_retries(
         &self,
         mut request: v1::ClientRequest,
         partition: Option<PartitionId>,
     ) -> Result<(Receipt, Option<Change>), ClusterError> {
         let began = Instant::now();
-        let (mut trace, mut backoff) = (Trace::default(), Backoff::default());
+        let (mut retry, mut backoff) = (RetryState::default(), Backoff::default());
         loop {
             request.acked_below = lock(&self.session.ids).acked_below();
             request.map_epoch = self.routes().epoch();
@@ -396,17 +393,17 @@ impl Client {
                 Ok((outcome_of(response)?, change))
             });
             match outcome {
-                Err(error) if trace.needs_retry(&error, log_index, || request.operation.clone()) => {
-                    trace.note(error);
+                Err(error) if retry.needs_retry(&error, log_index, || request.operation.clone()) => {
+                    retry.record_failure(error);
                     self.avoid(&address);
                 }
                 settled => return settled,
             }
             let pause = backoff.next();
             let too_late = began.elapsed() + pause >= self.shared.options.deadline;
-            if too_late || trace.is_hopeless(self.routes().addresses().len()) {
+            if too_late || retry.is_denied_everywhere(self.routes().addresses().len()) {
                 let request = RequestName { client_id: &request.client_id, request_id: request.request_id };
-                return Err(trace.give_up(began.elapsed(), &request));
+                return Err(retry.give_up(began.elapsed(), &request));
             }
             sleep(pause).await;
         }
@@ -417,24 +414,24 @@ impl Client {
         address: &str,
         request: v1::ClientRequest,
     ) -> Result<v1::ClientResponse, ClusterError> {
-        self.greet(address).await?;
+        self.confirm_handshake(address).await?;
         let mut service = self.shared.channels.service(address)?;
         let call = service.execute_operation(request);
         let response = match timeout(self.shared.options.attempt_timeout, call).await {
-            Err(_) => return Err(Purpose::Write.no_answer(address)),
-            Ok(Err(status)) => return Err(self.failed(Purpose::Write, &status, address).await),
+            Err(_) => return Err(CallKind::Write.timeout_error(address)),
+            Ok(Err(status)) => return Err(self.failed(CallKind::Write, &status, address).await),
             Ok(Ok(response)) => response.into_inner(),
         };
-        self.hear_of_epoch(response.map_epoch);
+        self.observe_epoch(response.map_epoch);
         if response.success || !response.leader_address.is_empty() {
             self.routes().learn_leader(PartitionId(response.partition), &response.leader_address);
         }
-        self.hear_of_number(response.number);
+        self.observe_timestamp(response.number);
         Ok(response)
     }
 
-    /// Asks nodes, one after the other, until one answers.
-    pub(super) async fn ask<T, C, F>(
+    /// Makes a read-only call, and retries on other nodes until the deadline.
+    pub(super) async fn call_read<T, C, F>(
         &self,
         partition: Option<PartitionId>,
         call: C,
@@ -443,21 +440,21 @@ impl Client {
         C: Fn(Service) -> F,
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        self.ask_for(Purpose::Read, partition, call).await
+        self.call_with_retries(CallKind::Read, partition, call).await
     }
 
-    /// The same for a change of the cluster, which may be asked for any number of times.
-    pub(super) async fn ask_for_change<T, C, F>(&self, call: C) -> Result<T, ClusterError>
+    /// Like `call_read`, for an idempotent change to the cluster.
+    pub(super) async fn call_write<T, C, F>(&self, call: C) -> Result<T, ClusterError>
     where
         C: Fn(Service) -> F,
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        self.ask_for(Purpose::Write, None, call).await
+        self.call_with_retries(CallKind::Write, None, call).await
     }
 
-    async fn ask_for<T, C, F>(
+    async fn call_with_retries<T, C, F>(
         &self,
-        purpose: Purpose,
+        call_kind: CallKind,
         partition: Option<PartitionId>,
         call: C,
     ) -> Result<T, ClusterError>
@@ -466,50 +463,50 @@ impl Client {
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let began = Instant::now();
-        let (mut trace, mut backoff) = (Trace::default(), Backoff::default());
+        let (mut retry, mut backoff) = (RetryState::default(), Backoff::default());
         loop {
             let address = self.target(partition);
-            match self.ask_node_for(purpose, &address, &call).await {
-                Err(error) if failure::is_retryable(&error) => trace.note(error),
+            match self.call_node_as(call_kind, &address, &call).await {
+                Err(error) if failure::is_retryable(&error) => retry.record_failure(error),
                 settled => return settled,
             }
             self.avoid(&address);
             let pause = backoff.next();
             let too_late = began.elapsed() + pause >= self.shared.options.deadline;
-            if too_late || trace.is_hopeless(self.routes().addresses().len()) {
-                return Err(match purpose {
-                    Purpose::Read => failure::unanswered_read(trace.into_last(), began.elapsed()),
-                    Purpose::Write => failure::unanswered_change(trace, began.elapsed()),
+            if too_late || retry.is_denied_everywhere(self.routes().addresses().len()) {
+                return Err(match call_kind {
+                    CallKind::Read => failure::read_deadline_error(retry.into_last(), began.elapsed()),
+                    CallKind::Write => failure::write_deadline_error(retry, began.elapsed()),
                 });
             }
             sleep(pause).await;
         }
     }
 
-    /// Makes sure that a node accepts this side before it is sent anything that takes effect.
-    pub(super) async fn greet(&self, address: &str) -> Result<(), ClusterError> {
+    /// Confirms that a node accepts this client's certificate, before anything with an effect is sent.
+    pub(super) async fn confirm_handshake(&self, address: &str) -> Result<(), ClusterError> {
         if !self.shared.channels.may_be_refused(address) {
             return Ok(());
         }
         let call = |mut service: Service| async move {
             service.get_cluster_config(v1::GetClusterConfigRequest {}).await
         };
-        self.ask_node(address, &call).await.map(drop)
+        self.call_node(address, &call).await.map(drop)
     }
 
-    /// Asks this one node once.
-    pub(super) async fn ask_node<T, C, F>(&self, address: &str, call: &C) -> Result<T, ClusterError>
+    /// Makes one read-only call to one node.
+    pub(super) async fn call_node<T, C, F>(&self, address: &str, call: &C) -> Result<T, ClusterError>
     where
         C: Fn(Service) -> F,
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        self.ask_node_for(Purpose::Read, address, call).await
+        self.call_node_as(CallKind::Read, address, call).await
     }
 
-    /// The same for a call that may change something.
-    pub(super) async fn ask_node_for<T, C, F>(
+    /// Like `call_node`, for a call that may be a write.
+    pub(super) async fn call_node_as<T, C, F>(
         &self,
-        purpose: Purpose,
+        call_kind: CallKind,
         address: &str,
         call: &C,
     ) -> Result<T, ClusterError>
@@ -519,19 +516,19 @@ impl Client {
     {
         let service = self.shared.channels.service(address)?;
         match timeout(self.shared.options.attempt_timeout, call(service)).await {
-            Err(_) => Err(purpose.no_answer(address)),
-            Ok(Err(status)) => Err(self.failed(purpose, &status, address).await),
+            Err(_) => Err(call_kind.timeout_error(address)),
+            Ok(Err(status)) => Err(self.failed(call_kind, &status, address).await),
             Ok(Ok(response)) => {
-                self.shared.channels.has_answered(address);
+                self.shared.channels.record_response(address);
                 Ok(response.into_inner())
             }
         }
     }
 
-    /// The error behind a failed call. A connection that ended may have ended for want of TLS, which the
-    /// call itself does not tell. One who speaks TLS only cannot have taken what was sent without it.
-    async fn failed(&self, purpose: Purpose, status: &Status, address: &str) -> ClusterError {
-        let error = purpose.failure(status, address);
+    /// Classifies a failed call. A closed connection may be due to a TLS mismatch, which the status does not show. A node that requires TLS
+    /// cannot have accepted a plaintext request.
+    async fn failed(&self, call_kind: CallKind, status: &Status, address: &str) -> ClusterError {
+        let error = call_kind.failure(status, address);
         let never_taken = match how_far(status) {
             DeliveryState::ClosedBeforeSending => true,
             DeliveryState::PerhapsSent => {
@@ -540,7 +537,7 @@ impl Client {
             }
             DeliveryState::NoConnection | DeliveryState::NoSecureConnection => false,
         };
-        if never_taken && let Some(reason) = self.shared.channels.why_closed(address).await {
+        if never_taken && let Some(reason) = self.shared.channels.diagnose_close(address).await {
             return ClusterError::new(ErrorCode::Tls, format!("node {address} {reason}"));
         }
         error
@@ -558,39 +555,38 @@ impl Client {
                 _ => Ok(config),
             }
         };
-        let config = self.ask(None, call).await?;
+        let config = self.call_read(None, call).await?;
         self.routes().learn(&config);
         Ok(config.partition_count)
     }
 
-    /// Learns nodes, partitions and leaders anew.
+    /// Reloads the nodes, partitions and leaders.
     ///
     /// # Errors
-    /// Where no node answers.
+    /// If no node answers.
     pub async fn refresh(&self) -> Result<v1::ClusterConfig, ClusterError> {
         let mut last = None;
         for address in self.addresses_to_try() {
             match self.config_at(&address).await {
                 Ok((config, health)) => {
-                    self.routes().hear(&address, health);
+                    self.routes().update_health(&address, health);
                     self.routes().learn(&config);
                     return Ok(config);
                 }
                 Err(error) => last = Some(error),
             }
         }
-        Err(failure::unanswered_read(last, self.shared.options.attempt_timeout))
+        Err(failure::read_deadline_error(last, self.shared.options.attempt_timeout))
     }
 
-    /// Nodes may have come and gone since this client heard of them: it must know the new ones before the
-    /// last one of the old is gone.
-    fn hear_of_epoch(&self, epoch: u64) {
+    /// Refreshes the routes on a newer epoch: the client must learn of new nodes before the last old one leaves.
+    fn observe_epoch(&self, epoch: u64) {
         if epoch <= self.routes().epoch() || self.shared.refreshing.swap(true, Ordering::AcqRel) {
             return;
         }
         let client = self.clone();
         kotoba_runtime::spawn(async move {
-            // Where no node answers, what is known stays.
+            // If no node responds, the old routes stay.
             let _ = client.refresh().await;
             client.shared.refreshing.store(false, Ordering::Release);
         });
@@ -600,7 +596,7 @@ impl Client {
         Self { _owner: None, ..self.clone() }
     }
 
-    /// Brings an idle client back too: its first endpoint may be much nearer than the other nodes.
+    /// Probes until the client is back on its first endpoint, even when idle: that endpoint may be much nearer than the other nodes.
     pub(super) fn probe_while_away(&self) {
         if !self.routes().is_away() || self.shared.is_probing.swap(true, Ordering::AcqRel) {
             return;
@@ -622,28 +618,28 @@ impl Client {
     }
 }
 
-/// What becomes of a request id whose call ends.
+/// What happens to a request id when its call ends.
 #[derive(Clone, Copy, Debug)]
-enum Abandoned {
-    /// Nobody will send it again.
+enum OnDrop {
+    /// It will not be sent again.
     End,
-    /// Its outcome is not known, and may be asked for again.
+    /// Its outcome is unknown, so it may be retried.
     Keep,
 }
 
-/// Settles a request id, also where the caller drops the call half way.
-struct UnderWay<'a> {
+/// Settles a request id, even if the caller cancels the call.
+struct RequestIdGuard<'a> {
     ids: &'a Mutex<RequestIds>,
     request_id: u64,
-    abandoned: Abandoned,
+    on_drop: OnDrop,
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for RequestIdGuard<'_> {
     fn drop(&mut self) {
         let mut ids = lock(self.ids);
-        match self.abandoned {
-            Abandoned::End => ids.end(self.request_id),
-            Abandoned::Keep => ids.give_up(self.request_id),
+        match self.on_drop {
+            OnDrop::End => ids.end(self.request_id),
+            OnDrop::Keep => ids.give_up(self.request_id),
         }
     }
 }

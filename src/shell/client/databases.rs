@@ -1,4 +1,4 @@
-//! Clients of the databases beside the default one.
+//! Clients for databases other than the default one.
 
 use std::time::Duration;
 
@@ -15,14 +15,14 @@ use kotoba_rpc::{
 use super::{
     Client,
     backoff::Backoff,
-    failure::{self, Purpose, Trace},
+    failure::{self, CallKind, RetryState},
 };
 
-/// How long a call of a load is retried at least. One node that hangs takes a whole deadline.
+/// The minimum time for which a bulk load's call is retried. One hung node uses up a whole deadline.
 const LOAD_RETRIES: Duration = Duration::from_mins(1);
 
 impl Client {
-    /// Has a node refuse the request after a repartitioning.
+    /// Adds the partition count, so that a node refuses the request after a repartitioning.
     pub(super) fn with_partition_count<M>(&self, mut request: tonic::Request<M>) -> tonic::Request<M> {
         if let Some(count) = self.routes().first_count {
             request.metadata_mut().insert(PARTITIONS_HEADER, count.into());
@@ -42,7 +42,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Makes an idempotent call of a load, at one node after the other.
+    /// Makes an idempotent call of a bulk load, and retries on other nodes.
     #[doc(hidden)]
     pub async fn call_load<T, F>(
         &self,
@@ -53,17 +53,17 @@ impl Client {
     {
         let (began, time_limit) =
             (tokio::time::Instant::now(), self.shared.options.deadline.max(LOAD_RETRIES));
-        let (mut trace, mut backoff) = (Trace::default(), Backoff::default());
+        let (mut retry, mut backoff) = (RetryState::default(), Backoff::default());
         loop {
             let address = self.target(None);
             let error =
-                match self.once(Purpose::Write, &address, call(self.shared.channels.copies(&address)?)).await
+                match self.call_once(CallKind::Write, &address, call(self.shared.channels.copies(&address)?)).await
                 {
                     Err(error) if failure::is_retryable(&error) => error,
                     settled => return settled,
                 };
-            trace.note(error.clone());
-            if began.elapsed() >= time_limit || trace.is_hopeless(self.routes().addresses().len()) {
+            retry.record_failure(error.clone());
+            if began.elapsed() >= time_limit || retry.is_denied_everywhere(self.routes().addresses().len()) {
                 return Err(error);
             }
             self.avoid(&address);
@@ -78,7 +78,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`ErrorCode::DatabaseNotFound`](kotoba_rpc::error::ErrorCode::DatabaseNotFound), also if the user has no role in it; or if no node answers.
+    /// [`ErrorCode::DatabaseNotFound`](kotoba_rpc::error::ErrorCode::DatabaseNotFound), also if the user has no role in it; or if no node
+    /// answers.
     pub async fn database(&self, name: &str) -> Result<Self, ClusterError> {
         let of = |database: &DatabaseRef| {
             let signature = self.shared.channels.signature.clone().with_database(database);

@@ -1,4 +1,4 @@
-//! What a failed attempt means: whether to go on, and what to say when time is up.
+//! Retry policy: whether a failed attempt is retried, and which error is reported at the deadline.
 
 use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::{
@@ -8,16 +8,16 @@ use kotoba_rpc::{
 };
 use tonic::Status;
 
-/// What a call asks for, which decides what its failure means.
+/// Whether a call has side effects, which determines how its failures are classified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
-    /// Nothing changes.
+pub(super) enum CallKind {
+    /// The call changes nothing.
     Read,
-    /// Something changes.
+    /// The call may change something.
     Write,
 }
 
-impl Purpose {
+impl CallKind {
     /// The error behind a failed call of this kind.
     pub(super) fn failure(self, status: &Status, address: &str) -> ClusterError {
         let error = from_status(status, address);
@@ -28,8 +28,8 @@ impl Purpose {
         error
     }
 
-    /// The error where no answer came in time.
-    pub(super) fn no_answer(self, address: &str) -> ClusterError {
+    /// The error for an attempt that timed out.
+    pub(super) fn timeout_error(self, address: &str) -> ClusterError {
         let code = match self {
             Self::Read => ErrorCode::Unavailable,
             Self::Write => ErrorCode::UnknownOutcome,
@@ -38,14 +38,13 @@ impl Purpose {
     }
 }
 
-/// Whether the same request may get another answer from another node or at another time. A node whose
-/// certificate is wrong does not speak for the others.
+/// Whether a retry, later or on another node, may succeed. One node's wrong certificate says nothing about the others.
 pub(super) fn is_retryable(error: &ClusterError) -> bool {
-    error.code().retry() == Retry::Same || is_shut_out(error)
+    error.code().retry() == Retry::Same || is_access_denied(error)
 }
 
-/// Whether a node does not let this client in. That says nothing of an earlier attempt, which may have taken effect.
-pub(super) fn is_shut_out(error: &ClusterError) -> bool {
+/// Whether a node denied access to this client. An earlier attempt may still have taken effect.
+pub(super) fn is_access_denied(error: &ClusterError) -> bool {
     matches!(
         error.code(),
         ErrorCode::Tls
@@ -55,43 +54,42 @@ pub(super) fn is_shut_out(error: &ClusterError) -> bool {
     )
 }
 
-/// Failed handshakes, without anything else between them, after which every node was asked several times.
-fn is_hopeless(handshakes_failed: usize, nodes: usize) -> bool {
-    handshakes_failed >= 3 * nodes
+/// Whether there were enough consecutive denials to have tried every node several times.
+fn is_denied_everywhere(consecutive_denials: usize, nodes: usize) -> bool {
+    consecutive_denials >= 3 * nodes
 }
 
-/// What names a write for ever.
+/// The idempotency key of a write.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestName<'a> {
     pub(super) client_id: &'a str,
     pub(super) request_id: u64,
 }
 
-/// What is known of a write while it is tried again and again.
+/// What a request's failed attempts have shown so far.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Trace {
-    maybe_taken: bool,
-    handshakes_failed: usize,
+pub(super) struct RetryState {
+    maybe_applied: bool,
+    consecutive_denials: usize,
     last: Option<ClusterError>,
 }
 
-impl Trace {
-    /// Notes a failed attempt.
-    pub(super) fn note(&mut self, error: ClusterError) {
-        self.maybe_taken |= error.code().effect() == Effect::Unknown;
-        self.handshakes_failed = if is_shut_out(&error) { self.handshakes_failed + 1 } else { 0 };
+impl RetryState {
+    pub(super) fn record_failure(&mut self, error: ClusterError) {
+        self.maybe_applied |= error.code().effect() == Effect::Unknown;
+        self.consecutive_denials = if is_access_denied(&error) { self.consecutive_denials + 1 } else { 0 };
         self.last = Some(error);
     }
 
     /// Whether a failed attempt may have taken effect.
     pub(super) const fn is_in_doubt(&self) -> bool {
-        self.maybe_taken
+        self.maybe_applied
     }
 
     /// Whether a write is retried after this error. `log_index` is that of the response, or 0.
     ///
-    /// Only the partition's session knows what became of an earlier attempt. A node that refuses a retry without asking it, for lack
-    /// of memory or quota, must not end the call with "nothing took effect". A request that no node accepts may.
+    /// Only the partition's session knows the outcome of an earlier attempt. If a node rejects a retry without consulting it, for lack of
+    /// memory or quota, the call must not end with "nothing took effect". It may if no node would accept the request.
     pub(super) fn needs_retry(
         &self,
         error: &ClusterError,
@@ -110,12 +108,12 @@ impl Trace {
             ErrorCode::RequestReused | ErrorCode::EndpointMissing => true,
             _ => code.effect() == Effect::Unknown,
         };
-        is_retryable(error) || (self.maybe_taken && log_index == 0 && !is_conclusive())
+        is_retryable(error) || (self.maybe_applied && log_index == 0 && !is_conclusive())
     }
 
-    /// Whether trying longer is in vain: no node of so many lets this client in.
-    pub(super) fn is_hopeless(&self, nodes: usize) -> bool {
-        is_hopeless(self.handshakes_failed, nodes)
+    /// Whether retrying is pointless, because all `nodes` deny access.
+    pub(super) fn is_denied_everywhere(&self, nodes: usize) -> bool {
+        is_denied_everywhere(self.consecutive_denials, nodes)
     }
 
     /// What the last attempt failed with.
@@ -123,12 +121,12 @@ impl Trace {
         self.last
     }
 
-    /// The error of a write whose deadline has passed: *unknown* only where some node may have taken it.
-    /// Then it names the request, so that it can be repeated.
+    /// The error of a write whose deadline has passed. The outcome is *unknown* only if some node may have accepted it. The error then
+    /// names the request, so that it can be retried.
     pub(super) fn give_up(&self, after: std::time::Duration, request: &RequestName<'_>) -> ClusterError {
         let seconds = after.as_secs_f64();
         let last = self.last.as_ref().map_or_else(|| "no node answered".into(), ClusterError::what);
-        if self.maybe_taken {
+        if self.maybe_applied {
             let RequestName { client_id, request_id } = request;
             let what = format!(
                 "no answer to request {request_id} of client {client_id} within {seconds:.1} s, the last attempt said: {last}"
@@ -137,7 +135,7 @@ impl Trace {
         }
         match &self.last {
             Some(error @ (ClusterError::NoLeader | ClusterError::Busy(_))) => error.clone(),
-            Some(error) if is_shut_out(error) || error.what().contains(DISKS_FULL) => error.clone(),
+            Some(error) if is_access_denied(error) || error.what().contains(DISKS_FULL) => error.clone(),
             _ => {
                 let what = format!("no node took the request within {seconds:.1} s: {last}");
                 ClusterError::new(ErrorCode::Unavailable, what)
@@ -146,15 +144,15 @@ impl Trace {
     }
 }
 
-/// The error of a change of the cluster whose deadline has passed, which may be asked for again.
-pub(super) fn unanswered_change(trace: Trace, after: std::time::Duration) -> ClusterError {
-    let error = unanswered_read(trace.last, after);
-    if trace.maybe_taken { perhaps_done(error) } else { error }
+/// The error of an idempotent cluster change whose deadline has passed.
+pub(super) fn write_deadline_error(retry: RetryState, after: std::time::Duration) -> ClusterError {
+    let error = read_deadline_error(retry.last, after);
+    if retry.maybe_applied { perhaps_done(error) } else { error }
 }
 
 /// The error of a read whose deadline has passed: nothing can have changed.
-pub(super) fn unanswered_read(last: Option<ClusterError>, after: std::time::Duration) -> ClusterError {
-    if let Some(error) = last.as_ref().filter(|error| is_shut_out(error) || error.code() == ErrorCode::Usage)
+pub(super) fn read_deadline_error(last: Option<ClusterError>, after: std::time::Duration) -> ClusterError {
+    if let Some(error) = last.as_ref().filter(|error| is_access_denied(error) || error.code() == ErrorCode::Usage)
     {
         return error.clone();
     }
@@ -175,36 +173,36 @@ mod tests {
 
     #[test]
     fn an_outcome_is_unknown_only_after_an_attempt_that_may_have_taken_effect() {
-        let mut trace = Trace::default();
-        assert_eq!(trace.give_up(Duration::from_secs(1), &REQUEST).code(), ErrorCode::Unavailable);
-        trace.note(ClusterError::new(ErrorCode::Unavailable, "starting"));
-        assert_eq!(trace.give_up(Duration::from_secs(1), &REQUEST).code(), ErrorCode::Unavailable);
-        trace.note(ClusterError::NoLeader);
-        assert_eq!(trace.give_up(Duration::from_secs(1), &REQUEST).code(), ErrorCode::NoLeader);
-        trace.note(ClusterError::NetworkError("reset".into()));
-        trace.note(ClusterError::NoLeader);
-        assert_eq!(trace.give_up(Duration::from_secs(1), &REQUEST).code(), ErrorCode::UnknownOutcome);
-        let what = trace.give_up(Duration::from_secs(1), &REQUEST).what();
+        let mut retry = RetryState::default();
+        assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST).code(), ErrorCode::Unavailable);
+        retry.record_failure(ClusterError::new(ErrorCode::Unavailable, "starting"));
+        assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST).code(), ErrorCode::Unavailable);
+        retry.record_failure(ClusterError::NoLeader);
+        assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST).code(), ErrorCode::NoLeader);
+        retry.record_failure(ClusterError::NetworkError("reset".into()));
+        retry.record_failure(ClusterError::NoLeader);
+        assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST).code(), ErrorCode::UnknownOutcome);
+        let what = retry.give_up(Duration::from_secs(1), &REQUEST).what();
         assert!(what.starts_with("no answer to request 7 of client c within 1.0 s"), "{what}");
     }
 
     #[test]
     fn failed_handshakes_with_every_node_end_the_attempts() {
         let tls = || ClusterError::new(ErrorCode::Tls, "node h:1: invalid peer certificate");
-        let mut trace = Trace::default();
+        let mut retry = RetryState::default();
         for _ in 0..5 {
-            trace.note(tls());
+            retry.record_failure(tls());
         }
-        assert!(!trace.is_hopeless(2));
-        trace.note(tls());
-        assert!(trace.is_hopeless(2));
-        assert_eq!(trace.give_up(Duration::from_secs(1), &REQUEST), tls());
-        trace.note(ClusterError::new(ErrorCode::Unavailable, "refused"));
-        assert!(!trace.is_hopeless(2));
+        assert!(!retry.is_denied_everywhere(2));
+        retry.record_failure(tls());
+        assert!(retry.is_denied_everywhere(2));
+        assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST), tls());
+        retry.record_failure(ClusterError::new(ErrorCode::Unavailable, "refused"));
+        assert!(!retry.is_denied_everywhere(2));
     }
 
     #[test]
-    fn a_refused_connection_has_carried_nothing() {
+    fn a_refused_connection_means_nothing_was_sent() {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         let status = Status::from_error(Box::new(ConnectError(refused.into())));
         assert_eq!(how_far(&status), DeliveryState::NoConnection);
@@ -213,24 +211,24 @@ mod tests {
         let status = Status::from_error(Box::new(ConnectError(broken.into())));
         assert_eq!(how_far(&status), DeliveryState::NoSecureConnection);
         assert_eq!(from_status(&status, "h:1").code(), ErrorCode::Tls);
-        // What a node says itself tells nothing of the connection.
+        // A status from a node says nothing about the connection.
         assert_eq!(from_status(&Status::cancelled("gone"), "h:1").code(), ErrorCode::UnknownOutcome);
     }
 
     #[test]
     fn a_write_may_have_happened_unless_a_node_says_that_it_did_not() {
         for code in (1..=16).map(Code::from_i32) {
-            let failed = |purpose: Purpose| purpose.failure(&Status::new(code, "from a proxy"), "h:1");
-            let error = failed(Purpose::Write);
+            let failed = |call_kind: CallKind| call_kind.failure(&Status::new(code, "from a proxy"), "h:1");
+            let error = failed(CallKind::Write);
             assert_eq!(error.code().effect(), Effect::Unknown, "{code:?}: {error}");
             assert!(is_retryable(&error), "{code:?}: {error}");
         }
         let mut refused = Status::not_found("no such node, p3; next: check");
         refused.metadata_mut().insert(CODE_KEY, "KDB-0009".parse().unwrap());
-        assert_eq!(Purpose::Write.failure(&refused, "h:1").code(), ErrorCode::NotFound);
-        let nobody = io::Error::from(io::ErrorKind::ConnectionRefused);
-        let nobody = Status::from_error(Box::new(ConnectError(nobody.into())));
-        assert_eq!(Purpose::Write.failure(&nobody, "h:1").code(), ErrorCode::Unavailable);
+        assert_eq!(CallKind::Write.failure(&refused, "h:1").code(), ErrorCode::NotFound);
+        let unreachable = io::Error::from(io::ErrorKind::ConnectionRefused);
+        let unreachable = Status::from_error(Box::new(ConnectError(unreachable.into())));
+        assert_eq!(CallKind::Write.failure(&unreachable, "h:1").code(), ErrorCode::Unavailable);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Which node a call goes to: the client leaves sick and silent nodes, and returns when they have recovered.
+//! Client-side failover: the client avoids sick and unresponsive nodes, and returns when they have recovered.
 //!
 //! Calls trigger the probes, so an idle client sends none unless it is away from its first endpoint.
 //! While all is well only the preferred node is probed.
@@ -22,7 +22,7 @@ pub(super) enum Health {
     Fit,
     /// The node answers, and advises clients to go elsewhere.
     Unfit,
-    /// The cluster has named the node. This client may not be able to reach it.
+    /// Known only from the cluster's configuration. This client may not be able to reach it.
     Untried,
     /// When a call last failed. If all nodes fail, they take turns.
     Failed(Instant),
@@ -48,9 +48,9 @@ impl Client {
         self.routes().target(partition).to_owned()
     }
 
-    /// After a failed attempt: the next one goes elsewhere.
+    /// Marks a node as failed, so that the next attempt goes elsewhere.
     pub(super) fn avoid(&self, address: &str) {
-        self.routes().distrust(address, Instant::now());
+        self.routes().mark_failed(address, Instant::now());
         self.probe_while_away();
     }
 
@@ -60,7 +60,7 @@ impl Client {
             let health = Health::of(&response);
             Ok(response.map(|config| (config, health)))
         };
-        self.ask_node(address, &call).await
+        self.call_node(address, &call).await
     }
 
     pub(super) fn start_probes(&self) {
@@ -87,7 +87,7 @@ impl Client {
                 let call = |mut service: Service| async move {
                     service.list_members(v1::ListMembersRequest {}).await
                 };
-                self.ask_node(address, &call).await.ok()?;
+                self.call_node(address, &call).await.ok()?;
             }
             let mut routes = self.routes();
             if config.version > routes.epoch() {

@@ -1,4 +1,4 @@
-//! The change feed, and what nodes know of history.
+//! The change feed, and history statistics.
 
 use std::time::Duration;
 
@@ -11,25 +11,25 @@ use kotoba_rpc::{
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Streaming;
 
-use super::{connection::Client, failure::Purpose};
+use super::{connection::Client, failure::CallKind};
 
 /// A node sends a response every second, unless it waits for a partition's leader.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Changes in commit order. After a node's failure it goes on at another one, without a gap or a repetition.
+/// A stream of changes in commit order. After a node fails it resumes on another, without gaps or duplicates.
 #[derive(Debug)]
 pub struct Changes {
     client: Client,
     cursor: String,
     follows: bool,
-    is_over: bool,
+    is_finished: bool,
     /// With its node's address.
     stream: Option<(String, Streaming<v1::ChangesResponse>)>,
 }
 
 impl Client {
-    /// The change feed from a cursor, a timestamp, a bookmark or an ISO 8601 time on. `None`: from the earliest retained change.
+    /// Opens the change feed at a cursor, a timestamp, a bookmark or an ISO 8601 time. `None` starts at the earliest retained change.
     /// Unless it `follows`, it ends at the present.
     #[must_use]
     pub fn changes(&self, from: Option<&str>, follows: bool) -> Changes {
@@ -37,7 +37,7 @@ impl Client {
             client: self.clone(),
             cursor: from.unwrap_or_default().to_owned(),
             follows,
-            is_over: false,
+            is_finished: false,
             stream: None,
         }
     }
@@ -47,7 +47,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn history_of_node(&self, address: &str) -> Result<v1::GetHistoryResponse, ClusterError> {
         let mut service = self.shared.channels.history(address)?;
-        self.once(Purpose::Read, address, service.get_history(v1::GetHistoryRequest {})).await
+        self.call_once(CallKind::Read, address, service.get_history(v1::GetHistoryRequest {})).await
     }
 
     #[doc(hidden)]
@@ -55,7 +55,7 @@ impl Client {
         let address = self.serving_node().await?;
         let mut service = self.shared.channels.history(&address)?;
         let anchors =
-            self.once(Purpose::Read, &address, service.get_anchors(v1::GetAnchorsRequest {})).await?.anchors;
+            self.call_once(CallKind::Read, &address, service.get_anchors(v1::GetAnchorsRequest {})).await?.anchors;
         let anchor = |v1::TimeAnchor { timestamp, unix_micros }| kotoba_placement::TimeAnchor {
             timestamp,
             unix_micros,
@@ -65,7 +65,7 @@ impl Client {
 }
 
 impl Changes {
-    /// Where to go on behind the changes that were returned. Keep it together with their effects.
+    /// The position after the changes returned so far. Store it together with their effects.
     #[must_use]
     pub fn cursor(&self) -> &str {
         &self.cursor
@@ -74,16 +74,16 @@ impl Changes {
     /// The next changes, each with the columns of `db.changes`. There may be none, with a later cursor. `None`: the feed has ended.
     ///
     /// # Errors
-    /// [`ErrorCode::Expired`](kotoba_rpc::error::ErrorCode::Expired) if changes behind the cursor were collected. Others if no node
-    /// has served the feed within the client's deadline; the call may be repeated then.
+    /// [`ErrorCode::Expired`](kotoba_rpc::error::ErrorCode::Expired) if changes after the cursor were garbage-collected. Other errors if no
+    /// node served the feed within the client's deadline; the call may then be retried.
     pub async fn next(&mut self) -> Result<Option<Vec<Map>>, ClusterError> {
         let mut failing_since = None;
-        while !self.is_over {
+        while !self.is_finished {
             match self.receive().await {
                 Ok(v1::ChangesResponse { changes, cursor, caught_up }) => {
                     let changes =
                         changes.into_iter().map(|change| values(change.entries)).collect::<Result<_, _>>()?;
-                    (self.cursor, self.is_over) = (cursor, caught_up && !self.follows);
+                    (self.cursor, self.is_finished) = (cursor, caught_up && !self.follows);
                     return Ok(Some(changes));
                 }
                 Err(error) => {
@@ -106,13 +106,13 @@ impl Changes {
                 let (client, address) = (&self.client, self.client.serving_node().await?);
                 let request = v1::ChangesRequest { from: self.cursor.clone(), follow: self.follows };
                 let mut service = client.shared.channels.history(&address)?;
-                let stream = client.once(Purpose::Read, &address, service.changes(request)).await?;
+                let stream = client.call_once(CallKind::Read, &address, service.changes(request)).await?;
                 none.insert((address, stream))
             }
         };
         let response = timeout(SILENCE_MAX, stream.message()).await.unwrap_or(Ok(None));
         response
-            .map_err(|status| Purpose::Read.failure(&status, address))?
-            .ok_or_else(|| Purpose::Read.no_answer(address))
+            .map_err(|status| CallKind::Read.failure(&status, address))?
+            .ok_or_else(|| CallKind::Read.timeout_error(address))
     }
 }

@@ -1,20 +1,17 @@
-//! The network client: what the command line and applications talk to a cluster with. It must not depend on the code of a
-//! node.
+//! The network client for applications and the command line. It must not depend on node code.
 //!
-//! Any node takes any request, so the client needs only one address to begin with. It learns the
-//! partitions and their leaders from [`GetClusterConfig`](v1::ClusterConfig) and from every answer, and
-//! sends a write straight to the node that leads its partition, which saves the cluster one hop.
+//! Any node accepts any request, so one seed address is enough. The client learns the partitions and their leaders from
+//! [`GetClusterConfig`](v1::ClusterConfig) and from every response, and sends a write directly to its partition's leader, which saves a
+//! hop.
 //!
-//! **Exactly once.** Every write carries `(client_id, request_id)`. The client repeats a write through
-//! node failures with the *same* pair until it has an answer or its deadline has passed; the partition
-//! remembers outcomes by that pair, so a repeat gives the first outcome and never a second effect. What
-//! comes back is one of three things, told apart by [`ErrorCode`](kotoba_rpc::error::ErrorCode): the receipt
-//! or a refusal (definite), *unknown outcome* (it was sent, nobody said what became of it; repeating it
-//! is safe), or *unavailable* (no node ever took it).
+//! **Exactly once.** Every write carries `(client_id, request_id)`. The client retries with the *same* pair until it has a response or its
+//! deadline has passed. The partition deduplicates by that pair, so a retry returns the first outcome and has no second effect.
+//! [`ErrorCode`](kotoba_rpc::error::ErrorCode) distinguishes three results: a receipt or a refusal (definite), *unknown outcome* (sent
+//! without a response, and safe to retry), and *unavailable* (no node accepted it).
 //!
 //! [`Client`] sends one request at a time per call; [`Pipeline`] keeps thousands of writes in flight
 //! over one stream per node, and a [`Reader`] hundreds of reads.
-// The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
+// In the simulator, `tokio::time::Instant` is an alias of the standard library's type, but does not read the real clock.
 #![cfg_attr(madsim, allow(clippy::disallowed_methods))]
 #![forbid(unsafe_code)]
 
@@ -43,7 +40,7 @@ mod users;
 pub use connection::no_marks;
 pub use connection::{Client, Queued, Receipt};
 pub use history::Changes;
-/// The messages of the wire, in which operations are sent and entities come back.
+/// The protobuf messages for operations and entities.
 pub use kotoba_db_cluster_proto::v1;
 pub use kotoba_rpc::{net::credentials::Credentials, types::Role};
 pub use options::ClientOptions;

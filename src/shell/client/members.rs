@@ -1,4 +1,4 @@
-//! The cluster's members. Each request says how things shall be, so it may be repeated at will.
+//! Membership administration. Each request states a desired state, so it is idempotent.
 
 use kotoba_db_cluster_proto::v1;
 use kotoba_placement::PartitionId;
@@ -7,21 +7,20 @@ use kotoba_rpc::error::ClusterError;
 use super::{channels::Service, connection::Client};
 
 impl Client {
-    /// Every node, those included that were announced, and how far each is from what it shall hold.
+    /// Lists all nodes, including announced ones, and each node's progress towards its assigned replicas.
     ///
     /// # Errors
     /// No answer within the deadline.
     pub async fn members(&self) -> Result<v1::ListMembersResponse, ClusterError> {
         let call =
             |mut service: Service| async move { service.list_members(v1::ListMembersRequest {}).await };
-        self.ask(None, call).await
+        self.call_read(None, call).await
     }
 
-    /// Announces a node: it may join from this `HOST:PORT` only. Answers with the configuration, also where
-    /// the node is a member already.
+    /// Announces a node, which may then join only from this `HOST:PORT`. Returns the configuration, even if the node is already a member.
     ///
     /// # Errors
-    /// Where the cluster cannot let it in, or no answer within the deadline.
+    /// If the cluster cannot admit it, or does not respond within the deadline.
     pub async fn announce(
         &self,
         node_id: &str,
@@ -34,29 +33,27 @@ impl Client {
             let request = request.clone();
             async move { service.join_cluster(request).await }
         };
-        Ok(self.ask_for_change(call).await?.config.unwrap_or_default())
+        Ok(self.call_write(call).await?.config.unwrap_or_default())
     }
 
-    /// Has a new replica take the place of one that is out of service, on the same node. It receives everything from
-    /// the others.
+    /// Replaces an out-of-service replica with a new one on the same node, which is rebuilt from the other replicas.
     ///
     /// # Errors
-    /// Where the replica is in service or the others do not hold everything, or no answer within the deadline.
+    /// If the replica is in service, the other replicas are incomplete, or there is no response within the deadline.
     pub async fn repair_replica(&self, node_id: &str, partition: PartitionId) -> Result<(), ClusterError> {
         let request = v1::RepairReplicaRequest { node_id: node_id.into(), partition: partition.0 };
         let call = |mut service: Service| {
             let request = request.clone();
             async move { service.repair_replica(request).await }
         };
-        self.ask_for_change(call).await.map(drop)
+        self.call_write(call).await.map(drop)
     }
 
-    /// Says what a node is there for from now on; the partitions follow, one move after the other.
-    /// `copies_min` copies of each partition are enough where fewer nodes are left than the replication
-    /// factor asks for; 0: as many as that.
+    /// Sets a node's role. Replicas then move one at a time. `copies_min` is the number of copies per partition that suffices if fewer
+    /// nodes remain than the replication factor; 0 requires the full factor.
     ///
     /// # Errors
-    /// Where too few nodes would be left, or no answer within the deadline.
+    /// If too few nodes would be left, or no answer within the deadline.
     pub async fn assign_duty(
         &self,
         node_id: &str,
@@ -68,6 +65,6 @@ impl Client {
             let request = request.clone();
             async move { service.assign_duty(request).await }
         };
-        self.ask_for_change(call).await.map(drop)
+        self.call_write(call).await.map(drop)
     }
 }

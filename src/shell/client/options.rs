@@ -1,21 +1,21 @@
-//! How a client behaves.
+//! Client options.
 
 use std::time::Duration;
 
 use kotoba_rpc::types::config::TlsConfig;
 
-/// How a [`Client`](super::Client) behaves. The default suits a program that waits for its answers.
+/// Options of a [`Client`](super::Client). The default suits a program that waits for each response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// The session's name. `None`: a random one. Two clients alive at the same time must not share one.
+    /// The session's id. `None`: a random one. Concurrent clients must not share an id.
     pub client_id: Option<String>,
-    /// How long one call goes on trying before it gives up (10 s).
+    /// How long a call is retried (10 s).
     pub deadline: Duration,
-    /// How long one node may take to answer before another one is asked (3 s).
+    /// The timeout of one attempt, after which another node is tried (3 s).
     pub attempt_timeout: Duration,
-    /// How long a connection may take to come about (1 s).
+    /// The timeout for establishing a connection (1 s).
     pub connect_timeout: Duration,
-    /// The client's certificate and whom it trusts. `None`: plain text.
+    /// The client's certificate and trusted authority. `None`: plaintext.
     pub tls: Option<TlsConfig>,
 }
 

@@ -1,4 +1,4 @@
-//! Many reads under way over one stream per node.
+//! Multiplexed reads: many in flight over one stream per node.
 
 use std::{
     collections::BTreeMap,
@@ -19,11 +19,11 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{channels::Service, connection::Client, failure, reads::ReadFrom};
 
-/// Streams to one node are opened this far apart, at least: it may be gone, or too old to have any.
+/// The minimum interval between streams to one node, which may be down or too old to support them.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 
-/// Reads entities over one stream per node: for whoever has many reads under way, to whom each costs a fraction of a
-/// call. What a stream does not answer is asked for like any other read. Clones share the streams.
+/// Reads entities over one stream per node, which is much cheaper than a call each when many reads are in flight. A read that the stream
+/// does not answer falls back to an ordinary call. Clones share the streams.
 #[derive(Clone)]
 pub struct Reader {
     client: Client,
@@ -31,11 +31,11 @@ pub struct Reader {
     lanes: Arc<Mutex<BTreeMap<String, (Lane, Instant)>>>,
 }
 
-/// The way to one node.
-type Lane = mpsc::Sender<Question>;
+/// The queue of one node's stream.
+type Lane = mpsc::Sender<PendingRead>;
 
-/// A request and who waits for its answer.
-type Question = (v1::GetEntityRequest, Reply);
+/// A request and its reply channel.
+type PendingRead = (v1::GetEntityRequest, Reply);
 type Reply = oneshot::Sender<v1::GetEntityResponse>;
 
 impl fmt::Debug for Reader {
@@ -45,7 +45,7 @@ impl fmt::Debug for Reader {
 }
 
 impl Client {
-    /// A way to read many entities at a time.
+    /// Creates a reader for many concurrent reads.
     #[must_use]
     pub fn reader(&self) -> Reader {
         Reader { client: self.clone(), lanes: Arc::default() }
@@ -53,19 +53,19 @@ impl Client {
 }
 
 impl Reader {
-    /// The entity as it is now; `None` where there is none of this CID.
+    /// The entity's current version, or `None` if no entity has this CID.
     ///
     /// # Errors
-    /// A malformed CID, or no answer: neither from the stream within an attempt's time, nor then within the deadline.
+    /// If the CID is malformed, or the stream times out and the fallback reaches its deadline.
     pub async fn entity(&self, cid: &str, from: ReadFrom) -> Result<Option<v1::Entity>, ClusterError> {
         let address = self.client.target(from.route());
         let request = v1::GetEntityRequest { cid: cid.into(), options: from.options(), id: 0 };
-        match timeout(self.client.shared.options.attempt_timeout, self.ask(&address, request)).await {
-            Ok(Some(answer)) if answer.error_code.is_empty() => {
-                return Ok(answer.entity.filter(|_| answer.found));
+        match timeout(self.client.shared.options.attempt_timeout, self.read_on_stream(&address, request)).await {
+            Ok(Some(response)) if response.error_code.is_empty() => {
+                return Ok(response.entity.filter(|_| response.found));
             }
-            Ok(Some(answer)) => {
-                let error = ClusterError::from_wire(&answer.error_code, &answer.error_message);
+            Ok(Some(response)) => {
+                let error = ClusterError::from_wire(&response.error_code, &response.error_message);
                 if !failure::is_retryable(&error) {
                     return Err(error);
                 }
@@ -76,12 +76,12 @@ impl Reader {
         self.client.entity(cid, from).await
     }
 
-    /// Asks on the node's stream; `None` where there is none, or it ended.
-    async fn ask(&self, address: &str, request: v1::GetEntityRequest) -> Option<v1::GetEntityResponse> {
-        let (reply, answer) = oneshot::channel();
+    /// Reads over the node's stream. `None` if there is no stream, or it ended.
+    async fn read_on_stream(&self, address: &str, request: v1::GetEntityRequest) -> Option<v1::GetEntityResponse> {
+        let (reply, response) = oneshot::channel();
         let lane = self.lane(address)?;
         lane.send((request, reply)).await.ok()?;
-        answer.await.ok()
+        response.await.ok()
     }
 
     fn lane(&self, address: &str) -> Option<Lane> {
@@ -92,31 +92,30 @@ impl Reader {
             Some(_) | None => {}
         }
         let service = self.client.shared.channels.service(address).ok()?;
-        let (lane, questions) = mpsc::channel(STREAM_READS_MAX);
-        kotoba_runtime::spawn(run(service, questions));
+        let (lane, reads) = mpsc::channel(STREAM_READS_MAX);
+        kotoba_runtime::spawn(run(service, reads));
         lanes.insert(address.to_owned(), (lane.clone(), Instant::now()));
         Some(lane)
     }
 }
 
-/// Asks and hands out answers until the stream ends, or nobody can ask any more. Whoever waits then hears that there will
-/// be no answer.
-async fn run(mut service: Service, questions: mpsc::Receiver<Question>) {
+/// Sends requests and dispatches responses until the stream ends or all senders are dropped. Pending reads then fail.
+async fn run(mut service: Service, reads: mpsc::Receiver<PendingRead>) {
     let waiting = Arc::new(Mutex::new(BTreeMap::<u64, Reply>::new()));
-    let asked = Arc::clone(&waiting);
+    let in_flight = Arc::clone(&waiting);
     let mut id = 0;
-    let requests = ReceiverStream::new(questions).map(move |(request, reply)| {
+    let requests = ReceiverStream::new(reads).map(move |(request, reply)| {
         id += 1;
-        asked.lock().unwrap_or_else(PoisonError::into_inner).insert(id, reply);
+        in_flight.lock().unwrap_or_else(PoisonError::into_inner).insert(id, reply);
         v1::GetEntityRequest { id, ..request }
     });
-    let Ok(answers) = service.get_entity_stream(requests).await else { return };
-    let mut answers = answers.into_inner();
-    while let Ok(Some(answer)) = answers.message().await {
-        let reply = waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&answer.id);
+    let Ok(responses) = service.get_entity_stream(requests).await else { return };
+    let mut responses = responses.into_inner();
+    while let Ok(Some(response)) = responses.message().await {
+        let reply = waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&response.id);
         if let Some(reply) = reply {
-            // Who stopped waiting does not want it.
-            let _ = reply.send(answer);
+            // The caller may have stopped waiting.
+            let _ = reply.send(response);
         }
     }
 }

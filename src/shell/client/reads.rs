@@ -1,4 +1,4 @@
-//! Reads. Each may be repeated at will, so each is tried on other nodes until the deadline.
+//! Single reads. They are idempotent, so each is retried on other nodes until the deadline.
 
 use std::collections::BTreeSet;
 
@@ -15,37 +15,37 @@ use kotoba_rpc::{
     },
 };
 
-use super::{channels::Service, connection::Client, failure::Purpose};
+use super::{channels::Service, connection::Client, failure::CallKind};
 
-/// How fresh a read must be, what it may rest on, and where the entity lives.
+/// The consistency and routing options of a read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadFrom {
-    /// How fresh: strong unless told otherwise.
+    /// The consistency level. The default is strong.
     pub consistency: v1::Consistency,
     /// For session consistency: the log index, of this partition, that the answer must include.
     pub min_index: u64,
     /// For session consistency: what the answer must include of any partition.
     pub session: SessionToken,
-    /// For strong consistency: what the answer may rest on.
+    /// For strong consistency: how the read is confirmed.
     pub mode: ReadMode,
-    /// Who is asked for a strong answer, where the partition is known.
+    /// Which node gets a strong read, if the partition is known.
     pub asked: Asked,
-    /// The partition the entity lives in, where known.
+    /// The entity's partition, if known.
     pub partition: Option<PartitionId>,
 }
 
-/// Who is asked for a strong answer.
+/// Which node gets a strong read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Asked {
-    /// The partition's leader: the shortest way.
+    /// The partition's leader, which takes the fewest hops.
     #[default]
     Leader,
-    /// Any node: a follower asks its leader for an index only, and spares it the rest.
+    /// Any node. A follower only asks its leader for a read index, which offloads the leader.
     Any,
 }
 
 impl ReadFrom {
-    /// A read of this freshness.
+    /// A read at this consistency level.
     #[must_use]
     pub fn with(consistency: v1::Consistency) -> Self {
         Self { consistency, ..Self::default() }
@@ -81,7 +81,7 @@ macro_rules! call {
 }
 
 impl Client {
-    /// The entity as it is now; `None` where there is none of this CID.
+    /// The entity's current version, or `None` if no entity has this CID.
     ///
     /// # Errors
     /// A malformed CID, or no answer within the deadline.
@@ -89,8 +89,8 @@ impl Client {
         Ok(self.entity_at(cid, from).await?.0)
     }
 
-    /// The same, and how far the log of the entity's partition was applied where it was read: a later read
-    /// with session consistency of this index sees no less.
+    /// Like [`Client::entity`], with the applied index of the replica that was read. A later session read with this index sees at least as
+    /// much.
     ///
     /// # Errors
     /// A malformed CID, or no answer within the deadline.
@@ -103,8 +103,7 @@ impl Client {
         Ok((answer.entity, answer.log_index))
     }
 
-    /// All that a node says of an entity: also how old the answer may be. Without an entity there is none of
-    /// this CID.
+    /// The full response for an entity, including its staleness. It has no entity if none has this CID.
     ///
     /// # Errors
     /// A malformed CID, or no answer within the deadline.
@@ -114,12 +113,12 @@ impl Client {
         from: ReadFrom,
     ) -> Result<v1::GetEntityResponse, ClusterError> {
         let request = v1::GetEntityRequest { cid: cid.into(), options: from.options(), id: 0 };
-        let answer = self.ask(from.route(), call!(get_entity, request)).await?;
-        self.hear_of_number(answer.number);
+        let answer = self.call_read(from.route(), call!(get_entity, request)).await?;
+        self.observe_timestamp(answer.number);
         Ok(v1::GetEntityResponse { entity: answer.entity.filter(|_| answer.found), ..answer })
     }
 
-    /// The bytes of a block; `None` where there is none of this CID.
+    /// The bytes of a block, or `None` if no block has this CID.
     ///
     /// # Errors
     /// A malformed CID, or no answer within the deadline.
@@ -144,13 +143,12 @@ impl Client {
         request: v1::GetBlockRequest,
         from: ReadFrom,
     ) -> Result<Option<bytes::Bytes>, ClusterError> {
-        let answer = self.ask(from.route(), call!(get_block, request)).await?;
+        let answer = self.call_read(from.route(), call!(get_block, request)).await?;
         Ok(answer.found.then_some(answer.block))
     }
 
-    /// The edges of a node and the nodes at their other ends, in order of the edges' CIDs. An empty label
-    /// means any. Many come in several answers, each as fresh as asked for: what changes in between may be
-    /// seen or not.
+    /// A node's edges and their other endpoints, ordered by edge CID. An empty label matches any. Large results are paged. Each page has
+    /// the requested consistency, but changes between pages may or may not be seen.
     ///
     /// # Errors
     /// A malformed CID, no such node, or no answer within the deadline.
@@ -170,7 +168,7 @@ impl Client {
         };
         let mut neighbors = Vec::new();
         loop {
-            let answer = self.ask(from.route(), call!(neighbors, request)).await?;
+            let answer = self.call_read(from.route(), call!(neighbors, request)).await?;
             neighbors.extend(answer.neighbors);
             if answer.resume.is_empty() || answer.resume == request.resume {
                 return Ok(neighbors);
@@ -179,7 +177,7 @@ impl Client {
         }
     }
 
-    /// All versions of an entity, oldest first; `None` where there is none of this CID.
+    /// All versions of an entity, oldest first, or `None` if no entity has this CID.
     ///
     /// # Errors
     /// A malformed CID, or no answer within the deadline.
@@ -188,7 +186,7 @@ impl Client {
             v1::HistoryRequest { cid: cid.into(), options: from.options(), ..v1::HistoryRequest::default() };
         let mut versions = Vec::new();
         loop {
-            let answer = self.ask(from.route(), call!(history, request)).await?;
+            let answer = self.call_read(from.route(), call!(history, request)).await?;
             if !answer.found {
                 return Ok(None);
             }
@@ -201,7 +199,7 @@ impl Client {
         }
     }
 
-    /// What a query finds; `cut` in the answer says that there is more than one answer holds, and `resume` where it begins.
+    /// Runs a query. If the result is truncated, `cut` is set and `resume` is the cursor for the rest.
     ///
     /// # Errors
     /// A malformed query, or no answer within the deadline.
@@ -209,10 +207,10 @@ impl Client {
         if let Some(v1::query_request::Query::ByProperty(wanted)) = &request.query {
             wanted.value.as_ref().map_or(Ok(()), convert::check_value_depth)?;
         }
-        self.ask(None, call!(query, request)).await
+        self.call_read(None, call!(query, request)).await
     }
 
-    /// One page of a partition's living entities, in key order. `resume` is empty to begin with.
+    /// One page of a partition's live entities, in key order. `resume` is empty for the first page.
     ///
     /// # Errors
     /// No answer within the deadline.
@@ -226,7 +224,7 @@ impl Client {
         self.scan_for(partition, None, resume, limit, from).await
     }
 
-    /// The same for all nodes, or all edges, alone.
+    /// Like [`Client::scan`], for only nodes or only edges.
     ///
     /// # Errors
     /// See [`Client::scan`].
@@ -239,12 +237,12 @@ impl Client {
         from: ReadFrom,
     ) -> Result<v1::ScanResponse, ClusterError> {
         let mut page = self.scan_for(partition, Some(kind), resume, limit, from).await?;
-        // A node of release 0.1 does not know the question.
+        // A node of release 0.1 ignores the filter.
         page.entities.retain(|entity| entity.kind == kind.name());
         Ok(page)
     }
 
-    /// The same in the snapshot at a timestamp of `db.timestamp()`.
+    /// Like [`Client::scan_kind`], in the snapshot at a timestamp from `db.timestamp()`.
     ///
     /// # Errors
     /// No answer within the deadline, or the snapshot has expired.
@@ -292,10 +290,10 @@ impl Client {
         let call = |mut service: Service| async move {
             service.scan(self.with_partition_count(tonic::Request::new(request.clone()))).await
         };
-        self.ask(route, call).await
+        self.call_read(route, call).await
     }
 
-    /// The living nodes of one partition that have one of these keys.
+    /// The live nodes of one partition that have one of these keys.
     ///
     /// # Errors
     /// No answer within the deadline.
@@ -316,7 +314,7 @@ impl Client {
         let (mut nodes, mut is_done) = (Vec::new(), keys.is_empty());
         while !is_done {
             let page = self.scan_page(from.route(), &request).await?;
-            // A node of an earlier version does not know the question.
+            // A node of an earlier version ignores the filter.
             nodes.extend(page.entities.into_iter().filter(|node| keys.contains(&node.key)));
             (is_done, request.resume) = (page.done, page.resume);
         }
@@ -329,13 +327,13 @@ impl Client {
     /// No answer within the deadline.
     pub async fn status(&self) -> Result<v1::StatusResponse, ClusterError> {
         let request = v1::StatusRequest { local: false };
-        self.ask(None, call!(status, request)).await
+        self.call_read(None, call!(status, request)).await
     }
 
-    /// What every known node says of the cluster when asked once; no retries.
+    /// The cluster's status from the first node that responds. Each known node is tried once.
     ///
     /// # Errors
-    /// Where no node answers: what the last one failed with.
+    /// The last node's error, if none responds.
     pub async fn status_now(&self) -> Result<v1::StatusResponse, ClusterError> {
         Ok(self.status_with_projections().await?.0)
     }
@@ -352,31 +350,31 @@ impl Client {
         };
         let mut last = None;
         for address in self.addresses_to_try() {
-            match self.ask_node(&address, &call).await {
+            match self.call_node(&address, &call).await {
                 Ok(status) => return Ok(status),
                 Err(error) => last = Some(error),
             }
         }
-        if let Some(error) = last.as_ref().filter(|error| super::failure::is_shut_out(error)) {
+        if let Some(error) = last.as_ref().filter(|error| super::failure::is_access_denied(error)) {
             return Err(error.clone());
         }
         let what = last.map_or_else(String::new, |error| error.what());
         Err(ClusterError::Unavailable(format!("no node answers: {what}")))
     }
 
-    /// Marks a position in a partition's log at which every member keeps its state for a while.
+    /// Marks a log index at which every replica of the partition keeps a snapshot for a while.
     ///
     /// # Errors
     /// No answer within the deadline.
     pub async fn start_verify(&self, partition: PartitionId) -> Result<u64, ClusterError> {
         let request = v1::StartVerifyRequest { partition: partition.0, forwarded: false };
-        Ok(self.ask(Some(partition), call!(start_verify, request)).await?.log_index)
+        Ok(self.call_read(Some(partition), call!(start_verify, request)).await?.log_index)
     }
 
-    /// One member's digest at such a position: asked of the node at `address`, once.
+    /// The digest at such an index from the node at `address`, without retries.
     ///
     /// # Errors
-    /// Where that node does not answer or no longer keeps that state.
+    /// If that node does not respond or no longer has that snapshot.
     pub async fn verify_digest(
         &self,
         address: &str,
@@ -388,10 +386,10 @@ impl Client {
             log_index,
             ..v1::VerifyDigestRequest::default()
         };
-        self.ask_node(address, &call!(verify_digest, request)).await
+        self.call_node(address, &call!(verify_digest, request)).await
     }
 
-    /// The same without a timeout, because the node reads the whole partition.
+    /// Like [`Client::verify_digest`] without a timeout, because the node reads the whole partition.
     #[doc(hidden)]
     pub async fn await_digest(
         &self,
@@ -401,32 +399,31 @@ impl Client {
     ) -> Result<v1::VerifyDigestResponse, ClusterError> {
         let request = v1::VerifyDigestRequest { partition: partition.0, log_index, ..Default::default() };
         let answer = self.shared.channels.service(address)?.verify_digest(request).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| Purpose::Read.failure(&status, address))
+        answer.map(tonic::Response::into_inner).map_err(|status| CallKind::Read.failure(&status, address))
     }
 
-    /// The writes of the node at `address` that partitions refused after it had taken them: as many as one answer
-    /// holds, from this number on.
+    /// One page of the writes that the node at `address` queued and a partition then refused, starting at number `from`.
     ///
     /// # Errors
-    /// Where that node does not answer.
+    /// If that node does not answer.
     pub async fn refused(&self, address: &str, from: u64) -> Result<Vec<v1::RefusedWrite>, ClusterError> {
         let request = v1::ListRefusedRequest { from };
-        Ok(self.ask_node(address, &call!(list_refused, request)).await?.writes)
+        Ok(self.call_node(address, &call!(list_refused, request)).await?.writes)
     }
 
-    /// Forgets one of them, or has it carried out `again`, as a new write.
+    /// Discards a refused write or, with `again`, resubmits it as a new write.
     ///
     /// # Errors
-    /// Where that node does not answer or has no such write.
+    /// If that node does not answer or has no such write.
     pub async fn settle_refused(&self, address: &str, number: u64, again: bool) -> Result<(), ClusterError> {
         let request = v1::SettleRefusedRequest { number, again };
-        self.ask_node_for(Purpose::Write, address, &call!(settle_refused, request)).await.map(drop)
+        self.call_node_as(CallKind::Write, address, &call!(settle_refused, request)).await.map(drop)
     }
 
-    /// What makes the partitions that are saved from now on one state.
+    /// Begins a backup, so that the partitions that are saved afterwards form one consistent snapshot.
     ///
     /// # Errors
-    /// Where no node can tell.
+    /// If no node can begin it.
     #[doc(hidden)]
     pub async fn begin_backup(
         &self,
@@ -446,17 +443,17 @@ impl Client {
                 {
                     return Ok(Default::default());
                 }
-                Ok(Err(status)) => Purpose::Read.failure(&status, &address),
-                Err(_) => Purpose::Read.no_answer(&address),
+                Ok(Err(status)) => CallKind::Read.failure(&status, &address),
+                Err(_) => CallKind::Read.timeout_error(&address),
             };
         }
         Err(last)
     }
 
-    /// A partition's whole state, of the node at `address`, which must hold a replica.
+    /// Streams a partition's snapshot from the node at `address`, which must hold a replica.
     ///
     /// # Errors
-    /// Where that node does not answer or has none.
+    /// If that node does not answer or has none.
     #[doc(hidden)]
     pub async fn backup_partition(
         &self,
@@ -470,18 +467,18 @@ impl Client {
                 .backup_partition(self.with_partition_count(wire::backup::request(request, readable)))
                 .await
         };
-        self.ask_node(address, &call).await
+        self.call_node(address, &call).await
     }
 
-    /// One page of one member's state at such a position: asked of the node at `address`, once.
+    /// One page of a replica's snapshot at a verification index, from the node at `address`, without retries.
     ///
     /// # Errors
-    /// Where that node does not answer or no longer keeps that state.
+    /// If that node does not respond or no longer has that snapshot.
     pub async fn verify_scan(
         &self,
         address: &str,
         request: v1::VerifyScanRequest,
     ) -> Result<v1::VerifyScanResponse, ClusterError> {
-        self.ask_node(address, &call!(verify_scan, request)).await
+        self.call_node(address, &call!(verify_scan, request)).await
     }
 }

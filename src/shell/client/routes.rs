@@ -1,6 +1,6 @@
-//! Where to send what: the nodes known, and who is believed to lead each partition.
+//! The routing cache: the known nodes and each partition's presumed leader.
 //!
-//! Everything here is a hint. A wrong one costs a hop, for any node passes on what it does not lead.
+//! Everything here is a hint. A wrong one costs a hop, since a node forwards requests to the leader.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use super::health::{Health, PROBE_INTERVAL};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Routes {
-    /// `HOST:PORT` of every node, those the client was given first.
+    /// `HOST:PORT` of every node, seed addresses first.
     addresses: Vec<String>,
     /// In the order of `addresses`.
     nodes: Vec<Node>,
     cluster_id: String,
     leaders: BTreeMap<u32, usize>,
     partition_count: u32,
-    /// The first count that a node has told. The caller may still go through those partitions.
+    /// The first partition count that a node reported. The caller may still be iterating over those partitions.
     pub(super) first_count: Option<u32>,
     epoch: u64,
 }
@@ -45,7 +45,7 @@ impl Routes {
         &self.addresses
     }
 
-    /// Partitions of the cluster; 0 while no node has told.
+    /// The partition count, or 0 while it is unknown.
     pub(super) fn partition_count(&self) -> u32 {
         self.partition_count
     }
@@ -58,7 +58,7 @@ impl Routes {
         self.leaders.get(&partition.0).map(|&node| self.addresses[node].as_str())
     }
 
-    /// Takes over what a node said of the cluster.
+    /// Updates the routes from a cluster configuration.
     pub(super) fn learn(&mut self, config: &v1::ClusterConfig) {
         if config.version < self.epoch {
             return;
@@ -80,7 +80,7 @@ impl Routes {
         }
     }
 
-    /// Takes over the hint of one answer.
+    /// Records the leader hint of a response.
     pub(super) fn learn_leader(&mut self, partition: PartitionId, address: &str) {
         if !address.is_empty() {
             let node = self.index_of(address.to_owned());
@@ -89,7 +89,7 @@ impl Routes {
     }
 
     /// Ranks a node last and forgets that it leads anything: a call to it failed.
-    pub(super) fn distrust(&mut self, address: &str, now: Instant) {
+    pub(super) fn mark_failed(&mut self, address: &str, now: Instant) {
         let failed = self.index_of(address.to_owned());
         self.leaders.retain(|_, node| *node != failed);
         let node = &mut self.nodes[failed];
@@ -99,15 +99,15 @@ impl Routes {
         node.health = Health::Failed(now);
     }
 
-    /// Takes over what a node said of itself. Only a probe clears a failure.
-    pub(super) fn hear(&mut self, address: &str, health: Health) {
+    /// Records a node's self-reported health. Only a probe clears a failure.
+    pub(super) fn update_health(&mut self, address: &str, health: Health) {
         let node = self.index_of(address.to_owned());
         if !matches!(self.nodes[node].health, Health::Failed(_)) {
             self.set_health(node, health, Instant::now());
         }
     }
 
-    /// All addresses, best first. Among equals those come first that the client was given: others may be a region away.
+    /// All addresses, best first. Among equals the seed addresses come first, since others may be in another region.
     pub(super) fn ranked(&self) -> Vec<String> {
         let mut nodes: Vec<_> = self.nodes.iter().zip(&self.addresses).collect();
         nodes.sort_by_key(|(node, _)| node.health);
@@ -139,7 +139,7 @@ impl Routes {
         due
     }
 
-    /// Takes over what a probe found, unless a call has told more since it began.
+    /// Records a probe's result, unless a call has changed the node's health meanwhile.
     pub(super) fn end_probe(&mut self, address: &str, before: Health, found: Option<Health>, now: Instant) {
         let index = self.index_of(address.to_owned());
         let node = &mut self.nodes[index];
@@ -191,7 +191,7 @@ impl Routes {
     }
 }
 
-/// `HOST:PORT` of a node, where the message holds both.
+/// `HOST:PORT` of a node, if the message has both.
 pub fn address_of(node: &v1::NodeId) -> Option<String> {
     let has_port = |text: &str| text.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     match (node.address.as_str(), node.port) {
@@ -264,7 +264,7 @@ mod tests {
         assert_eq!(routes.leader_of(PartitionId(5)), Some("h:2"));
         routes.learn(&config(2, "a"));
         assert_eq!(routes.leader_of(PartitionId(5)), Some("h:2"), "an older map changes nothing");
-        routes.distrust("h:2", Instant::now());
+        routes.mark_failed("h:2", Instant::now());
         assert_eq!(routes.leader_of(PartitionId(5)), None);
         assert_eq!((routes.partition_count(), routes.epoch()), (8, 3));
     }

@@ -1,4 +1,4 @@
-//! The request ids of one client: they count up, and the cluster is told which were answered.
+//! A session's request ids, and the watermark below which they are acknowledged to the cluster.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use kotoba_base::limits::SESSION_OUTCOMES_MAX;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::random;
 
-/// A random session name of 128 bits.
+/// A random client id of 128 bits.
 pub(super) fn random_client_id() -> Result<String, ClusterError> {
     let mut bytes = [0_u8; 16];
     random::fill(&mut bytes).map_err(|error| {
@@ -15,14 +15,14 @@ pub(super) fn random_client_id() -> Result<String, ClusterError> {
     Ok(data_encoding::HEXLOWER.encode(&bytes))
 }
 
-/// Which ids were given out and which of them are unanswered.
+/// Tracks the issued and the unanswered ids.
 #[derive(Debug)]
 pub(super) struct RequestIds {
     next: u64,
     unanswered: BTreeSet<u64>,
-    /// Those of `unanswered` that were given up: their outcomes are unknown and may be asked for again.
+    /// The abandoned ids among `unanswered`: their outcomes are unknown, and they may be retried.
     unknown: BTreeSet<u64>,
-    /// Nothing from here on is called answered: ids were skipped, and this session does not know why.
+    /// The first id that the caller skipped. Its outcome is unknown to this session, so nothing from here on is acknowledged.
     skipped: Option<u64>,
 }
 
@@ -57,8 +57,8 @@ impl RequestIds {
         self.unknown.remove(&id);
     }
 
-    /// The id was given up unanswered, and may be sent again. As many are kept as a partition keeps
-    /// outcomes; the oldest beyond that is forgotten there, too.
+    /// Abandons an unanswered id, which may be retried. The session keeps as many as a partition keeps outcomes, since the partition
+    /// forgets older ones too.
     pub(super) fn give_up(&mut self, id: u64) {
         self.unknown.insert(id);
         if self.unknown.len() > SESSION_OUTCOMES_MAX
@@ -68,7 +68,7 @@ impl RequestIds {
         }
     }
 
-    /// Every id below this one is done with, so that partitions may forget their outcomes.
+    /// Every id below this one is complete, so partitions may forget their outcomes.
     pub(super) fn acked_below(&self) -> u64 {
         let floor = self.unanswered.first().copied().unwrap_or(self.next);
         self.skipped.map_or(floor, |skipped| floor.min(skipped))
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_is_not_called_answered_until_it_is() {
+    fn an_abandoned_id_is_not_acknowledged_until_it_is_answered() {
         let mut ids = RequestIds::default();
         let (a, b) = (ids.begin(), ids.begin());
         ids.give_up(a);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_that_were_skipped_are_never_called_answered() {
+    fn skipped_ids_are_never_acknowledged() {
         let mut ids = RequestIds::default();
         ids.begin_as(7);
         assert_eq!(ids.acked_below(), 1);

@@ -1,4 +1,4 @@
-//! Statements of Cypher, alone or several as one transaction.
+//! Cypher statements, in auto-commit mode or in explicit transactions.
 
 use futures_util::future::BoxFuture;
 use kotoba_base::limits::GRPC_MESSAGE_BYTES_MAX;
@@ -19,9 +19,9 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
-use super::{backoff::Backoff, connection::Client, failure::Purpose, health::Health};
+use super::{backoff::Backoff, connection::Client, failure::CallKind, health::Health};
 
-/// What is told of a statement's result.
+/// One part of a statement's streamed result.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Part {
     /// The names of the columns: first, and once.
@@ -46,33 +46,33 @@ pub struct Records {
     pub freshness: Freshness,
 }
 
-/// Statements that are run one after the other, by one node.
+/// A session on one node, which runs statements in sequence.
 #[derive(Debug)]
 pub struct Statements {
     requests: mpsc::Sender<v1::TransactRequest>,
-    answers: Streaming<v1::TransactResponse>,
+    responses: Streaming<v1::TransactResponse>,
     client: Client,
     address: String,
     level: ReadLevel,
-    /// Of the last statement.
+    /// The freshness of the last statement.
     freshness: Freshness,
     notifications: Vec<String>,
-    /// The last answer has parts that were not read.
-    is_answering: bool,
-    /// The node is gone.
+    /// Whether the last result has unread parts.
+    has_unread_result: bool,
+    /// Whether the connection to the node was lost.
     is_lost: bool,
-    /// The client begins and ends the transaction.
+    /// Whether `Client::transaction` begins and ends the transaction.
     is_managed: bool,
-    /// What has ended that transaction. The node would run later statements each by itself.
+    /// The error that aborted that transaction. Without it, the node would auto-commit later statements.
     failure: Option<ClusterError>,
 }
 
 impl Client {
-    /// Runs a statement as a transaction of its own, which the node repeats where another one was in its way.
-    /// Until the deadline another node is tried where that is safe: the first was unavailable, or was lost during a read.
+    /// Runs a statement in its own transaction, which the node retries after a conflict. Until the deadline another node is tried if that
+    /// is safe: the first was unavailable, or was lost during a read.
     ///
     /// # Errors
-    /// Where it cannot be carried out. [`ErrorCode::UnknownOutcome`]: it may have been.
+    /// If the statement fails. After [`ErrorCode::UnknownOutcome`] it may have committed.
     pub async fn cypher(&self, statement: &str, parameters: &Map) -> Result<Records, ClusterError> {
         self.cypher_with(statement, parameters, QueryOptions::default()).await
     }
@@ -127,9 +127,9 @@ impl Client {
         }
     }
 
-    /// Runs something as a transaction and commits it. Until the client's deadline it runs again from its beginning where that is
-    /// safe: another transaction was in its way, a partition had no leader, or the node was lost before the commit. Any other error
-    /// gives it up, also one that `body` passes over. `body` does not begin, commit or roll back.
+    /// Runs `body` in a transaction and commits it. Until the client's deadline the transaction is retried if that is safe: after a
+    /// conflict, a partition without a leader, or the loss of the node before the commit. Any other error aborts it, even one that `body`
+    /// ignores. `body` must not begin, commit or roll back.
     ///
     /// ```
     /// # use {kotoba_db_cluster_client::Client, kotoba_query::Map as Parameters, kotoba_rpc::error::ClusterError};
@@ -152,7 +152,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Those of `body`, and where the cluster cannot begin or commit. [`ErrorCode::UnknownOutcome`]: it may have committed.
+    /// Those of `body`, and if the cluster cannot begin or commit. After [`ErrorCode::UnknownOutcome`] it may have committed.
     pub async fn transaction<T>(
         &self,
         mut body: impl for<'t> FnMut(&'t mut Statements) -> BoxFuture<'t, Result<T, ClusterError>> + Send,
@@ -164,9 +164,9 @@ impl Client {
                 Err(error) => error,
             };
             let pause = backoff.next();
-            let passes = matches!(error, ClusterError::NoLeader)
+            let is_retryable = matches!(error, ClusterError::NoLeader)
                 || matches!(error.code(), ErrorCode::Conflict | ErrorCode::Unavailable | ErrorCode::Network);
-            if !passes || began.elapsed() + pause >= self.shared.options.deadline {
+            if !is_retryable || began.elapsed() + pause >= self.shared.options.deadline {
                 return Err(error);
             }
             sleep(pause).await;
@@ -182,7 +182,7 @@ impl Client {
             statements.begin().await?;
             statements.is_managed = true;
             let value = body(&mut statements).await?;
-            statements.skip_answer().await.map(|()| value)
+            statements.drain_result().await.map(|()| value)
         };
         match running.await {
             Ok(value) => {
@@ -197,10 +197,10 @@ impl Client {
         }
     }
 
-    /// Begins to run statements at a node that answers.
+    /// Opens a session on a node that responds.
     ///
     /// # Errors
-    /// Where no node does.
+    /// If no node does.
     pub async fn statements(&self) -> Result<Statements, ClusterError> {
         self.statements_with(QueryOptions::default()).await
     }
@@ -209,11 +209,11 @@ impl Client {
     /// [begins](Statements::begin) only reads.
     ///
     /// # Errors
-    /// Where no node answers.
+    /// If no node answers.
     pub async fn statements_with(&self, mut options: QueryOptions) -> Result<Statements, ClusterError> {
         options.after = options.after.max(read_level::bookmark(self.after()));
         let (mut last, mut fallback) = (None, None);
-        // A node that is cut off still serves weak reads.
+        // A partitioned node still serves weak reads.
         let has_alternative = options.level == ReadLevel::Strong && self.routes().has_fit_alternative();
         for address in self.addresses_to_try() {
             match self.statements_at(&address, options).await {
@@ -236,7 +236,7 @@ impl Client {
         address: &str,
         options: QueryOptions,
     ) -> Result<(Statements, Health), ClusterError> {
-        self.greet(address).await?;
+        self.confirm_handshake(address).await?;
         let (requests, stream) = mpsc::channel(1);
         let mut service = self.shared.channels.transactions(address)?;
         let mut request = Request::new(ReceiverStream::new(stream));
@@ -244,20 +244,20 @@ impl Client {
         notifications::ask(request.metadata_mut());
         let call = service.transact(request);
         match timeout(self.shared.options.attempt_timeout, call).await {
-            Err(_) => Err(Purpose::Read.no_answer(address)),
-            Ok(Err(status)) => Err(Purpose::Read.failure(&status, address)),
-            Ok(Ok(answers)) => {
-                let health = Health::of(&answers);
-                self.routes().hear(address, health);
+            Err(_) => Err(CallKind::Read.timeout_error(address)),
+            Ok(Err(status)) => Err(CallKind::Read.failure(&status, address)),
+            Ok(Ok(responses)) => {
+                let health = Health::of(&responses);
+                self.routes().update_health(address, health);
                 let statements = Statements {
                     address: address.to_owned(),
                     requests,
-                    answers: answers.into_inner(),
+                    responses: responses.into_inner(),
                     client: self.clone(),
                     level: options.level,
                     freshness: Freshness::default(),
                     notifications: Vec::new(),
-                    is_answering: false,
+                    has_unread_result: false,
                     is_lost: false,
                     is_managed: false,
                     failure: None,
@@ -269,29 +269,29 @@ impl Client {
 }
 
 impl Statements {
-    /// Begins a transaction: the statements behind it take effect together, or not at all.
+    /// Begins a transaction: the following statements take effect atomically.
     ///
     /// # Errors
-    /// Where the cluster cannot begin one now.
+    /// If the cluster cannot begin one now.
     pub async fn begin(&mut self) -> Result<(), ClusterError> {
         self.change(Asked::Begin(v1::BeginTransaction {})).await
     }
 
-    /// Makes the changes of the transaction, all of them or none.
+    /// Commits the transaction.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`] where another transaction was in the way: the whole one can be run again.
+    /// [`ErrorCode::Conflict`] after a conflict with another transaction. The whole transaction can be retried.
     pub async fn commit(&mut self) -> Result<(), ClusterError> {
         self.change(Asked::Commit(v1::CommitTransaction {})).await
     }
 
-    /// Gives the transaction up.
+    /// Rolls the transaction back.
     ///
     /// # Errors
-    /// Where the node is gone; then it has given it up as well.
+    /// If the node is lost, which also aborts the transaction.
     pub async fn roll_back(&mut self) -> Result<(), ClusterError> {
-        // What has failed is given up just the same.
-        let _ = self.skip_answer().await;
+        // A failed transaction is rolled back all the same.
+        let _ = self.drain_result().await;
         self.change(Asked::RollBack(v1::RollBackTransaction {})).await
     }
 
@@ -300,14 +300,14 @@ impl Statements {
             let what = "Client::transaction begins and commits by itself: return an error to roll back";
             return Err(ClusterError::new(ErrorCode::Usage, what));
         }
-        self.ask(what).await?;
+        self.send(what).await?;
         self.next().await.map(drop)
     }
 
     /// Runs a statement and reads all of its result.
     ///
     /// # Errors
-    /// As of [`Statements::next`].
+    /// As for [`Statements::next`].
     pub async fn query(&mut self, statement: &str, parameters: &Map) -> Result<Records, ClusterError> {
         self.run(statement, parameters).await?;
         let mut records = Records::default();
@@ -320,26 +320,25 @@ impl Statements {
         }
     }
 
-    /// Runs a statement. [`Statements::next`] tells its result; what is not read of it is skipped by the next call.
+    /// Runs a statement. [`Statements::next`] returns its result, and the next call discards any unread part.
     ///
     /// # Errors
-    /// Where the node is gone, or the statement before has failed unread.
+    /// If the node is lost, or the unread result of the previous statement is an error.
     pub async fn run(&mut self, statement: &str, parameters: &Map) -> Result<(), ClusterError> {
         let parameters = parameters.iter().map(|(name, value)| (name.to_string(), datum(value))).collect();
-        self.ask(Asked::Run(v1::Statement { text: statement.to_owned(), parameters })).await
+        self.send(Asked::Run(v1::Statement { text: statement.to_owned(), parameters })).await
     }
 
     /// The next part of the result. Nothing follows [`Part::Done`].
     ///
     /// # Errors
-    /// Where the statement cannot be carried out, or the node is gone. A transaction that it was a part of has changed
-    /// nothing.
+    /// If the statement fails or the node is lost. An enclosing transaction has then changed nothing.
     pub async fn next(&mut self) -> Result<Part, ClusterError> {
-        let answer = self.answers.message().await.map_err(|status| self.gone(status.message()))?;
+        let answer = self.responses.message().await.map_err(|status| self.connection_lost(status.message()))?;
         let answer = answer.and_then(|answer| answer.what);
-        self.is_answering = matches!(answer, Some(Answer::Columns(_) | Answer::Rows(_)));
+        self.has_unread_result = matches!(answer, Some(Answer::Columns(_) | Answer::Rows(_)));
         match answer {
-            None => Err(self.gone("it ended the connection")),
+            None => Err(self.connection_lost("it ended the connection")),
             Some(Answer::Columns(columns)) => Ok(Part::Columns(columns.names)),
             Some(Answer::Rows(rows)) => {
                 let row = |row: v1::DatumList| row.items.into_iter().map(value).collect::<Result<_, _>>();
@@ -348,7 +347,7 @@ impl Statements {
             Some(Answer::Summary(mut summary)) => {
                 self.freshness = read_level::take_freshness(&mut summary, self.level);
                 self.notifications = notifications::take(&mut summary);
-                self.client.hear_of_number(summary.number);
+                self.client.observe_timestamp(summary.number);
                 Ok(Part::Done(summary))
             }
             Some(Answer::Error(error)) => {
@@ -368,22 +367,22 @@ impl Statements {
         self.freshness
     }
 
-    /// The last statement's warnings and notes, such as for a misspelt label, once it is [done](Part::Done). Each is a line for people.
+    /// The last statement's warnings and notes, such as for a misspelt label, once it is [done](Part::Done). Each is a readable line.
     #[must_use]
     pub fn notifications(&self) -> &[String] {
         &self.notifications
     }
 
-    /// Else the rest of it would be taken for the next answer.
-    async fn skip_answer(&mut self) -> Result<(), ClusterError> {
-        while self.is_answering {
+    /// Discards the unread result, which would otherwise be mistaken for the next one.
+    async fn drain_result(&mut self) -> Result<(), ClusterError> {
+        while self.has_unread_result {
             self.next().await?;
         }
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    async fn ask(&mut self, what: Asked) -> Result<(), ClusterError> {
-        self.skip_answer().await?;
+    async fn send(&mut self, what: Asked) -> Result<(), ClusterError> {
+        self.drain_result().await?;
         let request = v1::TransactRequest { what: Some(what) };
         let bytes = prost::Message::encoded_len(&request);
         if bytes > GRPC_MESSAGE_BYTES_MAX {
@@ -393,11 +392,11 @@ impl Statements {
             return Err(ClusterError::new(ErrorCode::TooLarge, what));
         }
         if self.requests.send(request).await.is_err() {
-            self.lose();
+            self.mark_lost();
             let what = format!("node {} ended the connection before the request was sent", self.address);
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
-        self.is_answering = true;
+        self.has_unread_result = true;
         Ok(())
     }
 
@@ -436,13 +435,13 @@ impl Statements {
         Ok(())
     }
 
-    fn lose(&mut self) {
-        (self.is_answering, self.is_lost) = (false, true);
+    fn mark_lost(&mut self) {
+        (self.has_unread_result, self.is_lost) = (false, true);
         self.client.avoid(&self.address);
     }
 
-    fn gone(&mut self, why: &str) -> ClusterError {
-        self.lose();
+    fn connection_lost(&mut self, why: &str) -> ClusterError {
+        self.mark_lost();
         let what = format!("the node that ran the statement is gone: {why}; a change may have been made");
         ClusterError::new(ErrorCode::UnknownOutcome, what)
     }

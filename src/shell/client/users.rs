@@ -1,4 +1,4 @@
-//! Who may use the cluster.
+//! User and role administration.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use kotoba_rpc::{
 };
 use tokio::time::timeout;
 
-use super::{Credentials, connection::Client, failure::Purpose};
+use super::{Credentials, connection::Client, failure::CallKind};
 
 const CREATE_USER: &str = "CREATE USER $user SET PASSWORD $password";
 
@@ -22,7 +22,7 @@ impl Client {
     pub async fn users(&self) -> Result<Vec<String>, ClusterError> {
         let address = self.serving_node().await?;
         let mut service = self.shared.channels.users(&address)?;
-        let answer = self.once(Purpose::Read, &address, service.list_users(v1::ListUsersRequest {})).await?;
+        let answer = self.call_once(CallKind::Read, &address, service.list_users(v1::ListUsersRequest {})).await?;
         Ok(answer.names)
     }
 
@@ -57,7 +57,7 @@ impl Client {
     /// A user's roles in single databases, by database.
     ///
     /// # Errors
-    /// Where there is no such user.
+    /// If there is no such user.
     pub async fn database_roles(&self, name: &str) -> Result<BTreeMap<String, Vec<Role>>, ClusterError> {
         let statement =
             "SHOW USER $user PRIVILEGES YIELD graph, role WHERE graph <> '*' RETURN DISTINCT graph, role";
@@ -77,7 +77,7 @@ impl Client {
     /// Adds a user with a role, in one transaction.
     ///
     /// # Errors
-    /// Like [`Client::add_user`], and where the first user would be no admin.
+    /// Like [`Client::add_user`], and if the first user would not be an admin.
     pub async fn add_user_with_role(&self, new: Credentials, role: Role) -> Result<(), ClusterError> {
         if role == Role::Admin && self.shared.database.get().is_some() {
             let what =
@@ -98,10 +98,10 @@ impl Client {
         node.commit().await
     }
 
-    /// Gives a user a role, beside those it has.
+    /// Grants a user an additional role.
     ///
     /// # Errors
-    /// Where there is no such user, or the cluster does not have feature level 9.
+    /// If there is no such user, or the cluster does not have feature level 9.
     pub async fn grant_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
         self.run_command(
             &format!("GRANT ROLE $role {}TO $user", self.scope()),
@@ -110,11 +110,10 @@ impl Client {
         .await
     }
 
-    /// Takes a role from a user, also on its open connections: in this client's database if it was opened for one, and else in all.
+    /// Revokes a role, also on the user's open connections: in this client's database if it was opened for one, and otherwise in all.
     ///
     /// # Errors
-    /// Like [`Client::grant_role`], where no admin would be left, and where the user would keep the role because it has it in all
-    /// databases.
+    /// Like [`Client::grant_role`], if no admin would be left, and if the user would keep the role because it has it in all databases.
     pub async fn revoke_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
         self.run_command(
             &format!("REVOKE ROLE $role {}FROM $user", self.scope()),
@@ -123,7 +122,7 @@ impl Client {
         .await
     }
 
-    /// The name is that of a database, so it has no backtick.
+    /// A database name has no backtick, so it needs no escaping.
     fn scope(&self) -> String {
         self.shared.database.get().map(|name| format!("ON DATABASE `{name}` ")).unwrap_or_default()
     }
@@ -141,7 +140,7 @@ impl Client {
     /// Adds a user without a role. The first user is an admin, and from then on the cluster serves users only.
     ///
     /// # Errors
-    /// Where the name is taken, or name or password cannot be used.
+    /// If the name is taken, or name or password cannot be used.
     pub async fn add_user(&self, new: Credentials) -> Result<(), ClusterError> {
         if self.users().await?.is_empty() {
             return self.add_user_with_role(new, Role::Admin).await;
@@ -150,10 +149,10 @@ impl Client {
         self.run_command(CREATE_USER, [("user", &new.user), ("password", &new.password)]).await
     }
 
-    /// Gives a user another password. Connections that logged on with the old one are served no longer.
+    /// Changes a user's password. Connections that logged on with the old one are no longer served.
     ///
     /// # Errors
-    /// Where there is no such user, or the password cannot be used.
+    /// If there is no such user, or the password cannot be used.
     pub async fn set_password(&self, new: Credentials) -> Result<(), ClusterError> {
         self.change_user(new.user, Change::SetPassword(new.password)).await
     }
@@ -161,43 +160,43 @@ impl Client {
     /// Removes a user.
     ///
     /// # Errors
-    /// Where there is no such user, or it is the last user or the last admin.
+    /// If there is no such user, or it is the last user or the last admin.
     pub async fn remove_user(&self, name: &str) -> Result<(), ClusterError> {
         self.change_user(name.to_owned(), Change::Remove(v1::RemoveUser { even_the_last: false })).await
     }
 
-    /// Removes a user, even the last one: then the cluster asks nobody for a password.
+    /// Removes a user, even the last one, which turns authentication off.
     ///
     /// # Errors
-    /// Where there is no such user.
+    /// If there is no such user.
     pub async fn remove_last_user(&self, name: &str) -> Result<(), ClusterError> {
         self.change_user(name.to_owned(), Change::Remove(v1::RemoveUser { even_the_last: true })).await
     }
 
-    /// Not repeated: the change may have ended this client's own right to ask.
+    /// Not retried: the change may have revoked this client's own access.
     async fn change_user(&self, name: String, change: Change) -> Result<(), ClusterError> {
         let address = self.serving_node().await?;
         let mut service = self.shared.channels.users(&address)?;
         let call = service.change_user(v1::ChangeUserRequest { name, change: Some(change) });
-        self.once(Purpose::Write, &address, call).await.map(drop)
+        self.call_once(CallKind::Write, &address, call).await.map(drop)
     }
 
     pub(super) async fn serving_node(&self) -> Result<String, ClusterError> {
-        // Calls stay with the node that has answered last.
+        // Calls stick to the node that responded last.
         self.members().await?;
         Ok(self.target(None))
     }
 
-    pub(super) async fn once<T>(
+    pub(super) async fn call_once<T>(
         &self,
-        purpose: Purpose,
+        call_kind: CallKind,
         address: &str,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, ClusterError> {
-        // A little longer than the node tries, which can say why.
-        let patience = self.shared.options.deadline.saturating_add(self.shared.options.attempt_timeout);
-        let answer = timeout(patience, call).await.map_err(|_| purpose.no_answer(address))?;
-        answer.map(tonic::Response::into_inner).map_err(|status| purpose.failure(&status, address))
+        // Wait a little longer than the node does, since its error gives the reason.
+        let time_limit = self.shared.options.deadline.saturating_add(self.shared.options.attempt_timeout);
+        let answer = timeout(time_limit, call).await.map_err(|_| call_kind.timeout_error(address))?;
+        answer.map(tonic::Response::into_inner).map_err(|status| call_kind.failure(&status, address))
     }
 }
 

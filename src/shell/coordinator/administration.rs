@@ -14,14 +14,14 @@ use tokio::time::{sleep, timeout};
 
 use super::{TransactionManager, history::retention::unless_stopped, supervision::registry::PEER_TIMEOUT};
 
-/// Between two attempts to create the first admin.
+/// The pause between attempts to create the first admin.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// Changes of users and roles that take effect together. Their passwords are hashed.
 #[derive(Debug, Default)]
 pub(crate) struct UserChanges {
     changes: Vec<Change>,
-    /// The names that `IF NOT EXISTS` has found free. Its client was told that it creates them.
+    /// The names that `IF NOT EXISTS` found free. The client was told that it creates these users.
     claimed: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ impl UserChanges {
 }
 
 impl TransactionManager {
-    /// Creates an admin unless the cluster has users. Until one of the two is known, the node admits no client.
+    /// Creates an admin unless the cluster has users. Until either is confirmed, the node admits no client.
     pub fn ensure_first_admin(self: &Arc<Self>, admin: Credentials) {
         if self.users.exist() {
             return;
@@ -83,7 +83,7 @@ impl TransactionManager {
         Box::pin(self.list_users_with(login, None))
     }
 
-    /// The same, with the changes of a transaction.
+    /// Like `list_users`, with a transaction's pending changes.
     pub(super) async fn list_users_with(
         &self,
         login: &Login,
@@ -100,7 +100,7 @@ impl TransactionManager {
         changes.map_or_else(|| Ok(Arc::clone(&stored)), |changes| changes.apply(&stored).map(Arc::new))
     }
 
-    /// The user of a login. A client that is none is an admin.
+    /// The user of a login. A client without a user counts as an admin.
     pub(super) fn current_user(&self, login: &Login) -> Result<UserInfo, ClusterError> {
         let (name, accounts) = (login.name(), self.users.accounts()?);
         if name.is_empty() {
@@ -148,7 +148,7 @@ impl TransactionManager {
         })
     }
 
-    /// Makes a change. When this returns, it holds at every node that answers.
+    /// Applies a change. When this returns, it is in effect on every reachable node.
     pub fn change_users<'a>(
         &'a self,
         login: &'a Login,
@@ -157,7 +157,7 @@ impl TransactionManager {
         Box::pin(async move {
             let mut changes = UserChanges::default();
             self.defer_user_change(login, &mut changes, change).await?;
-            // Nobody is told whether it was new.
+            // The caller is not told whether the user was new, so no claim needs checking.
             changes.claimed.clear();
             self.commit_users(login, &changes).await
         })
@@ -185,7 +185,7 @@ impl TransactionManager {
         Ok(is_change)
     }
 
-    /// Makes all changes, or none. When this returns, they hold at every node that answers.
+    /// Applies all changes atomically. When this returns, they are in effect on every reachable node.
     pub(crate) async fn commit_users(
         &self,
         login: &Login,
@@ -194,13 +194,13 @@ impl TransactionManager {
         let needs_level =
             |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
         let (by, known) = (login.name(), self.users.accounts()?);
-        // A new cluster is on its way to the level.
+        // A new cluster may still be raising its feature level.
         if needs_level(&known, &changes.apply(&known)?) {
             self.router.await_level(FeatureLevel::ROLES, self.router.deadline()).await?;
         }
         let mut outcome = None;
         let changed = |stored: &[u8]| {
-            // This node knows the latest users now, and may not have before.
+            // Authorize again: this node's users may have been stale before.
             changes.changes.iter().try_for_each(|change| self.users.authorize_change(login, change))?;
             let before = Accounts::decode(stored)?;
             let (mut after, directory) = (changes.apply(&before)?, self.router.handle.shared.directory());
@@ -209,7 +209,7 @@ impl TransactionManager {
                 return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
             }
             let value = (after != before).then(|| after.encode());
-            // An anonymous client goes on only as the user that it creates itself.
+            // An anonymous client stays logged on only as the user that it creates.
             if before.iter().next().is_none() || !login.is_anonymous() {
                 Users::keep_logged_on(login, &changes.changes, &after);
             }
@@ -243,7 +243,7 @@ impl TransactionManager {
         });
     }
 
-    /// Has every other member fetch the latest users, which it does to list them.
+    /// Makes every other member fetch the latest users, as a side effect of `ListUsers`.
     async fn propagate_users(&self) {
         let mut calls = Vec::new();
         for (_, member) in self.router.routing.meta().active().filter(|(peer, _)| *peer != self.router.peer())
@@ -252,7 +252,7 @@ impl TransactionManager {
                 calls.push(async move { client.list_users(v1::ListUsersRequest {}).await });
             }
         }
-        // One that does not answer learns them from the meta group.
+        // A member that does not respond learns them from the meta group.
         let _ = timeout(PEER_TIMEOUT / 2, join_all(calls)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! A backup is a reader: the snapshots that follow it hold one state of all partitions below its timestamp.
+//! Begins a backup as a read-only transaction, so that the partitions' snapshots are consistent below its timestamp.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -16,18 +16,18 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
 
-use super::{PAUSE, TransactionManager, commit::proposal::ANSWER};
+use super::{PAUSE, TransactionManager, commit::proposal::RESPONSE_TIMEOUT};
 
 impl TransactionManager {
-    /// Returns when everything below a fresh timestamp is written, and nothing more will be. The client reads the
-    /// formats of a feature level.
+    /// Returns once every write below a fresh timestamp is applied and no more can follow. `readable` is the highest feature level whose
+    /// formats the client reads.
     pub fn begin_backup(
         self: &Arc<Self>,
         readable: FeatureLevel,
     ) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
         Box::pin(async move {
             let (shared, database) = (&self.router.handle.shared, self.database());
-            let is_latest = self.hears_meta_group().await?;
+            let is_latest = self.catch_up_with_control_group().await?;
             // A cluster's first reader makes every partition write, which a full disk would refuse. It refuses other writes too.
             let is_unused = database.id.is_default()
                 && shared.disk_full.load(Ordering::Relaxed)
@@ -67,20 +67,20 @@ impl TransactionManager {
             let mut reader = self.begin().await?;
             reader.core.only_reads();
             // Every intent blocks one of these two reads.
-            for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
-                let ask =
-                    |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
-                reader.core.ask(self.router.partitions().map(ask).collect()).await?;
+            for op in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
+                let read =
+                    |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, op.clone()) };
+                reader.core.ask(self.router.partitions().map(read).collect()).await?;
             }
             Ok(v1::BeginBackupResponse { number: reader.core.timestamp().0, registers })
         })
     }
 
-    /// Whether this node knows all that the control group has decided. A node that may have missed transactions waits until it does.
-    async fn hears_meta_group(&self) -> Result<bool, ClusterError> {
+    /// Whether this node has applied all that the control group has committed. A node that may have missed transactions waits until it has.
+    async fn catch_up_with_control_group(&self) -> Result<bool, ClusterError> {
         let until = self.router.deadline();
         loop {
-            let is_latest = matches!(timeout(ANSWER, self.read_control()).await, Ok(true));
+            let is_latest = matches!(timeout(RESPONSE_TIMEOUT, self.read_control()).await, Ok(true));
             if is_latest || !self.router.may_have_missed_transactions() {
                 return Ok(is_latest);
             }

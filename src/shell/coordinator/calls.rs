@@ -1,5 +1,5 @@
-//! Timestamp requests, admissions, fences and small reads as [calls on the peer stream](kotoba_node::peers::Peers::call). Whatever cannot go that
-//! way uses gRPC.
+//! Timestamp requests, admissions, fences and small reads as [calls on the peer stream](kotoba_node::peers::Peers::call), with gRPC as the
+//! fallback.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use super::read::{
 };
 use crate::timestamp::client::Grant;
 
-/// Bytes of a request beyond which it uses gRPC, so that Raft's messages do not wait behind it.
+/// A larger request uses gRPC, so that it does not delay Raft's messages.
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub(super) enum Call {
     },
     /// Asks for the node's term in the meta group, from feature level 10.
     Term,
-    /// Precedes a call for a layout other than that of the genesis.
+    /// Prefixes a call for a layout other than the genesis layout.
     Layout(LayoutId),
 }
 

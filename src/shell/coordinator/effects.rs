@@ -1,5 +1,5 @@
-//! What a transaction does beside writing the graph. A command, or a change of the retention or of a setting, waits for the commit, so a rollback
-//! or a retry has no effect.
+//! A transaction's effects other than graph writes. Commands, and changes of the retention or of a setting, wait for the commit, so a
+//! rollback or a retry has no effect.
 
 use kotoba_graph::history::{Hold, Retention};
 use kotoba_isolation::errors::cluster_error;
@@ -14,7 +14,7 @@ use crate::{
     statement::commands::Commands,
 };
 
-/// Holds travel with the registers.
+/// Holds are sent with the registers, so their number is bounded.
 const HOLDS_MAX: usize = 256;
 
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(crate) struct Effects {
 /// A change of the cluster that is made after the commit.
 #[derive(Debug)]
 pub(crate) enum DeferredChange {
-    /// Unless it is the database's own, it gives way to one that is.
+    /// A period that is not the database's own does not replace one that is.
     Period {
         micros: Option<u64>,
         is_own: bool,
@@ -89,8 +89,8 @@ impl Transaction {
 }
 
 impl TransactionManager {
-    /// Makes the changes of a transaction that has committed. If it has written, a failure must not invite a retry.
-    pub(crate) async fn make_deferred(
+    /// Applies the deferred changes of a committed transaction. If it has written, a failure must not invite a retry.
+    pub(crate) async fn apply_deferred(
         &self,
         changes: &[DeferredChange],
         has_written: bool,

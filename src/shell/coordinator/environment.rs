@@ -44,8 +44,8 @@ impl Environment for TransactionManager {
         })
     }
 
-    fn finds_nothing(&self, partition: PartitionId, question: &ReadOp, timestamp: Timestamp) -> bool {
-        self.router.reads.finds_nothing(partition, question, timestamp)
+    fn finds_nothing(&self, partition: PartitionId, op: &ReadOp, timestamp: Timestamp) -> bool {
+        self.router.reads.finds_nothing(partition, op, timestamp)
     }
 
     fn constraints(&self) -> Result<Arc<Constraints>, ClusterError> {

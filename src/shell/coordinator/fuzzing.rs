@@ -68,8 +68,8 @@ pub fn decode_read_response(bytes: &[u8]) -> Option<DecodedMessage> {
 /// Decodes a remote request.
 #[must_use]
 pub fn decode_errand(bytes: &[u8]) -> Option<DecodedMessage> {
-    let (errand, message) = decode(bytes)?;
-    let RemoteRequest::Apply(apply) = errand else { return Some(message) };
+    let (request, message) = decode(bytes)?;
+    let RemoteRequest::Apply(apply) = request else { return Some(message) };
     Some(DecodedMessage { values: apply.parameters.into_values()?, fragment: Some(apply.text), ..message })
 }
 

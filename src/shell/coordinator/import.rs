@@ -24,7 +24,7 @@ use crate::TransactionManager;
 
 /// The blocks of one partition.
 #[derive(Default)]
-struct Share {
+struct PartitionBatch {
     positions: Vec<u32>,
     targets: Vec<Target>,
 }
@@ -50,23 +50,23 @@ impl TransactionManager {
             self.router.await_level(FeatureLevel::COMMIT_IDS, self.router.deadline()).await?;
             self.database().check_quota(|| false)?;
             let partitions = self.layout().partitions;
-            let (shares, blocks) =
-                self.step(true, move || split(&blocks, partitions).map(|shares| (shares, blocks))).await??;
-            shares.keys().try_for_each(|partition| self.router.handle.check_room(*partition))?;
+            let (batches, blocks) =
+                self.step(true, move || split(&blocks, partitions).map(|batches| (batches, blocks))).await??;
+            batches.keys().try_for_each(|partition| self.router.handle.check_room(*partition))?;
 
             let known = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
             let targets =
-                shares.values().flat_map(|share| &share.targets).map(|target| (*target, Timestamp::ZERO));
+                batches.values().flat_map(|batch| &batch.targets).map(|target| (*target, Timestamp::ZERO));
             let mut generations = self.generations(targets.collect()).await?.into_iter();
             let (until, mut proposals) = (self.router.deadline(), Vec::new());
-            for (partition, share) in &shares {
-                let ended = share
+            for (partition, batch) in &batches {
+                let ended = batch
                     .targets
                     .iter()
                     .zip(&mut generations)
                     .filter(|(target, found)| target.generation != *found)
                     .count();
-                let blocks = share.positions.iter().map(|position| &blocks[*position as usize][..]).collect();
+                let blocks = batch.positions.iter().map(|position| &blocks[*position as usize][..]).collect();
                 let entry = ImportEntry { are_targets_live: ended == 0, blocks }
                     .encode(&session.client_id, RequestId(request_id));
                 proposals.push(self.proposer.propose_answered(
@@ -78,14 +78,14 @@ impl TransactionManager {
             }
 
             let (mut response, mut unconfirmed) = (v1::ImportBatchResponse::default(), Vec::new());
-            for (share, answer) in shares.into_values().zip(try_join_all(proposals).await?) {
+            for (batch, answer) in batches.into_values().zip(try_join_all(proposals).await?) {
                 match answer {
                     Ok(Outcome::Imported(created, timestamp)) => {
                         response.created += created;
                         self.database().learn_timestamp(timestamp);
                         // The check above has seen the locks of all deletions up to `known`, but a retry must not rely on it.
                         if created > 0 && timestamp.stride_start() != known.stride_start() {
-                            unconfirmed.extend(share.targets.into_iter().map(|target| (target, timestamp)));
+                            unconfirmed.extend(batch.targets.into_iter().map(|target| (target, timestamp)));
                         }
                     }
                     Ok(Outcome::Unfinished) => {
@@ -94,7 +94,7 @@ impl TransactionManager {
                         ));
                     }
                     // After a repartitioning the session knows the request with other blocks.
-                    Ok(_) | Err(_) => response.refused.extend(share.positions),
+                    Ok(_) | Err(_) => response.refused.extend(batch.positions),
                 }
             }
             self.confirm_targets(unconfirmed).await.map(|()| response)
@@ -119,16 +119,16 @@ impl TransactionManager {
 
     /// The [generation](kotoba_graph::single::target_life) of each target, with one request to each partition.
     async fn generations(&self, targets: Vec<(Target, Timestamp)>) -> Result<Vec<u64>, ClusterError> {
-        let mut asked = BTreeMap::<PartitionId, Vec<(Cid, u64)>>::new();
+        let mut by_partition = BTreeMap::<PartitionId, Vec<(Cid, u64)>>::new();
         targets
             .iter()
-            .for_each(|(target, at)| asked.entry(target.partition).or_default().push((target.node, at.0)));
+            .for_each(|(target, at)| by_partition.entry(target.partition).or_default().push((target.node, at.0)));
         let ask = |(partition, mut nodes): (PartitionId, Vec<(Cid, u64)>)| async move {
             nodes.sort_unstable();
             nodes.dedup();
             self.router.target_lives(partition, nodes.clone()).await.map(|found| (partition, (nodes, found)))
         };
-        let answers = BTreeMap::from_iter(try_join_all(Vec::from_iter(asked.into_iter().map(ask))).await?);
+        let answers = BTreeMap::from_iter(try_join_all(Vec::from_iter(by_partition.into_iter().map(ask))).await?);
         let generation = |(target, at): (Target, Timestamp)| {
             let (nodes, found) = &answers[&target.partition];
             found[nodes.partition_point(|node| *node < (target.node, at.0))]
@@ -138,7 +138,7 @@ impl TransactionManager {
 }
 
 /// Checks the blocks as their single operations would be checked, and groups them by partition.
-fn split(blocks: &[Bytes], partitions: u32) -> Result<BTreeMap<PartitionId, Share>, ClusterError> {
+fn split(blocks: &[Bytes], partitions: u32) -> Result<BTreeMap<PartitionId, PartitionBatch>, ClusterError> {
     let sizes = || blocks.iter().map(Bytes::len);
     if blocks.len() > BATCH_BLOCKS_MAX
         || sizes().sum::<usize>() > BATCH_BYTES_MAX
@@ -149,8 +149,8 @@ fn split(blocks: &[Bytes], partitions: u32) -> Result<BTreeMap<PartitionId, Shar
         );
         return Err(ClusterError::new(ErrorCode::TooLarge, what));
     }
-    let (mut shares, partition_of) =
-        (BTreeMap::<_, Share>::new(), |node: Cid| partition_of(&node.to_bytes(), partitions));
+    let (mut batches, partition_of) =
+        (BTreeMap::<_, PartitionBatch>::new(), |node: Cid| partition_of(&node.to_bytes(), partitions));
     for (position, block) in (0..).zip(blocks) {
         let is_name = |key_or_label: Option<&String>| {
             key_or_label.is_none_or(|name| (1..=LABEL_BYTES_MAX).contains(&name.len()))
@@ -177,9 +177,9 @@ fn split(blocks: &[Bytes], partitions: u32) -> Result<BTreeMap<PartitionId, Shar
         };
         check_marks(&marks)?;
         check_types(&marks, &properties)?;
-        let share = shares.entry(partition_of(node)).or_default();
-        share.positions.push(position);
-        share.targets.extend(target);
+        let batch = batches.entry(partition_of(node)).or_default();
+        batch.positions.push(position);
+        batch.targets.extend(target);
     }
-    Ok(shares)
+    Ok(batches)
 }

@@ -3,7 +3,7 @@
 //!
 //! Any node coordinates the transactions that its clients begin. It reads from the partitions' leaders, buffers the write set until
 //! the commit, and proposes the commit's entries to the partitions. `docs/internals/transactions.md` has the protocol.
-// The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
+// In the simulator, `tokio::time::Instant` is an alias of the standard library's type, but does not read the real clock.
 #![cfg_attr(madsim, allow(clippy::disallowed_methods))]
 #![allow(missing_docs, missing_debug_implementations, reason = "not a part of the public API")]
 #![forbid(unsafe_code)]
@@ -116,7 +116,7 @@ pub struct TransactionManager {
     proposer: Arc<Proposer>,
     reads: Arc<ReadService>,
     intents: Arc<IntentResolver>,
-    /// The coordinator id: tells this node's attempts from those of other nodes, and from its own before a restart.
+    /// The coordinator id, which distinguishes this node's attempts from those of other nodes, and from its own before a restart.
     own: u64,
     next: AtomicU64,
     one_phase_backoff: OnePhaseBackoff,
@@ -287,12 +287,12 @@ impl TransactionManager {
             Lifetime::Layout,
             Box::pin(timestamp::client::provide(Arc::downgrade(&self.timestamps), wanted)),
         );
-        let (hooks, asked) = mpsc::unbounded_channel();
+        let (hooks, hook_requests) = mpsc::unbounded_channel();
         self.router.hooks.get_or_init(|| hooks);
-        handle.spawn(commit::single_writes::run(weak(), asked));
-        handle.spawn(schema::catalogue::keep(weak(), database()));
+        handle.spawn(commit::single_writes::run(weak(), hook_requests));
+        handle.spawn(schema::catalogue::resume_stalled(weak(), database()));
         if handle.layout.id.is_genesis() {
-            handle.spawn_for(Lifetime::Database, Box::pin(timestamp::learner::keep_level(weak())));
+            handle.spawn_for(Lifetime::Database, Box::pin(timestamp::learner::keep_clocks_aligned(weak())));
         } else if handle.layout.is_home() {
             handle.spawn_for(Lifetime::Database, Box::pin(schema::control::follow(weak(), database())));
         }

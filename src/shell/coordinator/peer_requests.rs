@@ -108,9 +108,9 @@ impl TransactionManager {
         if request.errand.is_empty() {
             return self.reads.serve_batch(request, window, memory).await;
         }
-        self.window.hear(window);
-        let looked = self.serve_remote_request(&request.errand).await?.into();
-        Ok(v1::LookResponse { answers: vec![v1::LookAnswer { looked, ..v1::LookAnswer::default() }] })
+        self.window.observe(window);
+        let response = self.serve_remote_request(&request.errand).await?.into();
+        Ok(v1::LookResponse { answers: vec![v1::LookAnswer { looked: response, ..v1::LookAnswer::default() }] })
     }
 
     async fn serve_call(self: &Arc<Self>, call: Call) -> Result<Reply, ClusterError> {
@@ -131,7 +131,7 @@ impl TransactionManager {
             Call::Barrier(fence) => Ok(Reply::Barrier(self.projection.serve_barrier(fence).await)),
             Call::Closed(partitions) => Ok(Reply::Closed(self.closing.serve_closed(&partitions))),
             Call::Scrubbed => {
-                // A node without a replica hears of the erasure only while the database is active.
+                // A node without a replica learns of the erasure only while the database is active.
                 self.database().touch();
                 Ok(Reply::Scrubbed(self.scrubbed()))
             }

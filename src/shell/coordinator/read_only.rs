@@ -79,7 +79,7 @@ impl TransactionManager {
         }
         let Some(WeakSnapshot { snapshot, projection, age }) = self.closing.weak_snapshot(&options).await
         else {
-            // A large commit holds the safe timestamp back, and no strong reader.
+            // A large commit holds the safe timestamp back, but does not block a strong reader.
             let wait = if self.closing.is_isolated() { Duration::ZERO } else { TIMESTAMP_WAIT };
             let strong = timeout(wait, Box::pin(self.begin_strong(activity, begin, None))).await;
             return strong.unwrap_or_else(|_| Err(too_stale(&options)));

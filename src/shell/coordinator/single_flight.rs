@@ -10,7 +10,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// A shorter pause is not made: timers could not keep it.
+/// A shorter pause is skipped, since it is below the timers' resolution.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(4);
 /// Requests that are followed by a pause, after callers have overlapped. A lone caller never waits.

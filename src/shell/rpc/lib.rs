@@ -1,6 +1,6 @@
-//! What nodes and clients share: errors, settings, requests and responses, their protobuf forms, and connections. It must
-//! hold none of a node's state.
-// The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
+//! Code that nodes and clients share: settings, requests and responses, their protobuf forms, and connections. This crate must hold no node
+//! state.
+// In the simulator, `tokio::time::Instant` is an alias of the standard library's type, but does not read the real clock.
 #![cfg_attr(madsim, allow(clippy::disallowed_methods))]
 #![forbid(unsafe_code)]
 

@@ -1,6 +1,6 @@
 //! A whole node: it starts the parts, and serves gRPC, Bolt, HTTP and the application that embeds it. It must not decide what
 //! a transaction reads or whether it commits.
-// The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
+// In the simulator, `tokio::time::Instant` is an alias of the standard library's type, but does not read the real clock.
 #![cfg_attr(madsim, allow(clippy::disallowed_methods))]
 #![forbid(unsafe_code)]
 

@@ -1,10 +1,10 @@
-//! Bringing a node up: from a data directory and a few addresses to a running driver.
+//! Node startup: from a data directory and a few addresses to a running driver.
 //!
-//! 1. Listen, lock the directory, read who it belongs to: wrong settings fail here, at once. An
-//!    address or a certificate that cannot be used leaves no trace on the disk.
-//! 2. Answer introductions, and bring the node into its cluster (`bootstrap`).
-//! 3. Recover the log, open the store, make each group's first state durable where the node is
-//!    new and start the threads and the driver (`launch`).
+//! 1. Bind, lock the directory and read its identity, so that wrong settings fail at once. An unusable address or certificate leaves no
+//!    trace on the disk.
+//! 2. Serve handshakes, and found or join the cluster (`bootstrap`).
+//! 3. Recover the log, open the store, persist each group's initial state if the node is new, and start the threads and the driver
+//!    (`launch`).
 
 mod protection;
 mod shutdown;
@@ -52,48 +52,48 @@ use super::service::{
     consistency_checker::ConsistencyChecker,
     health::{Condition, Health},
     http::Http,
-    membership::Introduction,
+    membership::AddressAnnouncer,
     replica_repair::ReplicaRepair,
     upgrade::Upgrade,
 };
 
-/// What a node is told.
+/// A node's configuration.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub node_id: NodeId,
-    /// Where it listens.
+    /// The listen address.
     pub listen: SocketAddr,
-    /// `HOST:PORT` at which others reach it; `None`: where it listens.
+    /// The advertised `HOST:PORT`. `None`: the listen address.
     pub address: Option<String>,
     pub data_dir: PathBuf,
     /// The other nodes of the cluster, `HOST:PORT`.
     pub peers: Vec<String>,
-    /// Who is expected at which address, as far as that is known.
+    /// The expected node id at each address, as far as it is known.
     pub expected: Vec<(String, NodeId)>,
-    /// Of a cluster to begin; `None`: the default.
+    /// The partition count of a new cluster. `None`: the default.
     pub partition_count: Option<u32>,
-    /// Of a cluster to begin; `None`: the default.
+    /// The replication factor of a new cluster. `None`: the default.
     pub replication_factor: Option<u32>,
     pub tuning: Tuning,
     pub limits: ResourceLimits,
     pub tls: Option<TlsConfig>,
     pub cluster_secret: Option<ClusterSecret>,
-    /// What may fail together with it; empty where that is not known.
+    /// The node's failure domain, or empty if it is unknown.
     pub zone: String,
-    /// It joins to vote, and holds no data.
+    /// Whether it joins only to vote, without data.
     pub tie_breaker: bool,
     pub replication: ReplicationConfig,
     pub membership: MembershipConfig,
     /// How long a member is missing before its replicas are rebuilt; `None`: for ever.
     pub rebuild_after: kotoba_rpc::types::settings::Setting<Option<Duration>>,
-    /// The highest feature level that the node says it can do.
+    /// The highest feature level that the node offers.
     pub max_feature_level: FeatureLevel,
-    /// Where it serves Neo4j's drivers, if it does.
+    /// The Bolt settings, if it serves Bolt.
     #[cfg(not(madsim))]
     pub bolt: Option<BoltConfig>,
-    /// Its gRPC services ask nobody for a password.
+    /// Whether gRPC skips password authentication.
     pub without_passwords: bool,
-    /// It may listen beyond loopback without users or TLS.
+    /// Whether it may listen beyond loopback without users or TLS.
     pub insecure: bool,
     /// The user to create if there is none.
     pub first_admin: Option<Credentials>,
@@ -106,11 +106,11 @@ impl NodeConfig {
         Signature::default().with_secret(self.cluster_secret.as_ref())
     }
 
-    /// The partitions and the replication factor of a cluster to begin.
+    /// The partition count and replication factor of a new cluster.
     fn counts(&self) -> (u32, u32) {
         let default = ClusterConfig::default();
-        let or = |said: Option<u32>, default: usize| {
-            said.unwrap_or_else(|| u32::try_from(default).unwrap_or(u32::MAX))
+        let or = |configured: Option<u32>, default: usize| {
+            configured.unwrap_or_else(|| u32::try_from(default).unwrap_or(u32::MAX))
         };
         (
             or(self.partition_count, default.partition_count),
@@ -118,15 +118,15 @@ impl NodeConfig {
         )
     }
 
-    /// Says of each count that differs from that of the cluster that it does not count.
+    /// Warns about each configured count that differs from the cluster's, and so is ignored.
     fn warn_of_ignored(&self, began: &Genesis) {
         let counts = [
             ("partitions", self.partition_count, began.partition_count),
             ("replication factor", self.replication_factor, began.replication_factor),
         ];
-        for (what, said, is) in counts {
-            if let Some(said) = said.filter(|said| *said != is) {
-                let what = format!("{what} {said} is ignored: the cluster began with {is}");
+        for (what, configured, is) in counts {
+            if let Some(configured) = configured.filter(|configured| *configured != is) {
+                let what = format!("{what} {configured} is ignored: the cluster began with {is}");
                 tracing::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
             }
         }
@@ -137,7 +137,7 @@ impl NodeConfig {
 pub struct RunningNode {
     pub services: Services,
     pub address: SocketAddr,
-    /// Names its data directory.
+    /// The identity of its data directory.
     pub(crate) incarnation: Incarnation,
     /// Tells the node to stop.
     stop: watch::Sender<bool>,
@@ -147,11 +147,10 @@ pub struct RunningNode {
 }
 
 impl RunningNode {
-    /// Stops gracefully: answers what is under way, makes everything durable, lets go of the
-    /// directory.
+    /// Stops gracefully: drains requests in flight, flushes everything and unlocks the directory.
     ///
     /// # Errors
-    /// Where the node failed before or while it stopped, or missed the deadline. Then the directory stays locked until
+    /// If the node failed before or while it stopped, or missed the deadline. Then the directory stays locked until
     /// the last write has returned.
     pub async fn stop(self) -> Result<(), ClusterError> {
         self.stop.send_replace(true);
@@ -162,7 +161,7 @@ impl RunningNode {
         })
     }
 
-    /// Waits until the node ends by itself, which it only does where it fails.
+    /// Waits until the node stops after a failure.
     ///
     /// # Errors
     /// Why it failed.
@@ -178,10 +177,10 @@ impl RunningNode {
     }
 }
 
-/// Starts a node. Returns when it listens; it serves once its cluster is there.
+/// Starts a node. Returns once it listens; it serves once its cluster has formed.
 ///
 /// # Errors
-/// Where the directory, the address or the certificates cannot be used.
+/// If the directory, the address or the certificates cannot be used.
 #[inline(never)]
 pub fn start(config: NodeConfig, loader: Loader) -> BoxFuture<'static, Result<RunningNode, ClusterError>> {
     Box::pin(listen(config, loader))
@@ -241,7 +240,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     let exposure = Exposure {
         grpc: (address, tls.clone()),
         #[cfg(not(madsim))]
-        bolt: bolt.as_ref().map(|bolt| (bolt.wide, bolt.tls.clone())),
+        bolt: bolt.as_ref().map(|bolt| (bolt.public, bolt.tls.clone())),
     };
     metrics.tls_missing.set(exposure.without_tls().is_some().into());
     let access = Access {
@@ -263,13 +262,13 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
         data_dir: config.data_dir.clone(),
         is_encrypted: tls.is_some(),
     };
-    let routes = http.behind(services.guard(routes.routes()));
+    let routes = http.add_as_fallback(services.guard(routes.routes()));
     let (stop, stopping) = watch::channel(false);
     let (close, closing) = watch::channel(false);
     let stop_deadline = shutdown::deadline(config.tuning.network.shutdown_timeout);
 
     let incarnation = identity.incarnation();
-    let bringing_up = BringUp {
+    let startup = Startup {
         config: config.clone(),
         identity,
         plan,
@@ -284,7 +283,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     let network = config.tuning.network.clone();
     let ended = kotoba_runtime::spawn(async move {
         let _lock = lock;
-        let shutdown = told(closing.clone());
+        let shutdown = stop_requested(closing.clone());
         let serving =
             kotoba_runtime::spawn(
                 async move { listener.serve(routes, tls.as_ref(), &network, shutdown).await },
@@ -292,14 +291,14 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
         #[cfg(not(madsim))]
         let bolt = bolt.map(|bolt| {
             kotoba_runtime::spawn(bolt.serve(
-                bringing_up.services.clone(),
-                bringing_up.metrics.connections("bolt"),
+                startup.services.clone(),
+                startup.metrics.connections("bolt"),
                 closing,
             ))
         });
         #[cfg(not(madsim))]
         let warning = kotoba_runtime::spawn(exposure.log_warnings());
-        let result = bringing_up.run(loader, stopping, serving).await;
+        let result = startup.run(loader, stopping, serving).await;
         #[cfg(not(madsim))]
         warning.abort();
         #[cfg(not(madsim))]
@@ -315,12 +314,12 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     Ok(RunningNode { services, address, incarnation, stop, stop_deadline, ended })
 }
 
-async fn told(mut stopping: watch::Receiver<bool>) {
-    // Where the sender is gone, so is the node's owner.
+async fn stop_requested(mut stopping: watch::Receiver<bool>) {
+    // A dropped sender means that the node's owner is gone.
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
-struct BringUp {
+struct Startup {
     config: NodeConfig,
     identity: Identity,
     plan: Plan,
@@ -334,35 +333,35 @@ struct BringUp {
     close: watch::Sender<bool>,
 }
 
-impl BringUp {
+impl Startup {
     async fn run(
         mut self,
         loader: Loader,
         stopping: watch::Receiver<bool>,
         mut serving: JoinHandle<Result<(), kotoba_rpc::net::serve::ServeError>>,
     ) -> Result<(), ClusterError> {
-        let lived = self.live(loader, stopping).await;
+        let run_result = self.run_until_stopped(loader, stopping).await;
         self.close.send_replace(true);
         self.health.end().await;
         let timeout = self.config.tuning.network.shutdown_timeout;
         // A node that has failed or was removed only flushes its replies.
-        let timeout = if lived.is_ok() { timeout } else { timeout.min(Duration::from_secs(1)) };
+        let timeout = if run_result.is_ok() { timeout } else { timeout.min(Duration::from_secs(1)) };
         // Clients that keep their streams open do not keep the node from stopping.
         let Ok(served) = tokio::time::timeout(timeout, &mut serving).await else {
             serving.abort();
-            // The address is free when the node has ended.
+            // Wait, so that the address is free once the node has stopped.
             let _ = serving.await;
-            return lived;
+            return run_result;
         };
-        lived?;
+        run_result?;
         Ok(served.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??)
     }
 
-    /// Comes to the cluster and takes part in it until the node is told to stop, or must.
-    async fn live(&mut self, loader: Loader, stopping: watch::Receiver<bool>) -> Result<(), ClusterError> {
+    /// Joins the cluster and runs until the node is told to stop, or fails.
+    async fn run_until_stopped(&mut self, loader: Loader, stopping: watch::Receiver<bool>) -> Result<(), ClusterError> {
         let outcome = tokio::select! {
             biased;
-            () = told(stopping.clone()) => return Ok(()),
+            () = stop_requested(stopping.clone()) => return Ok(()),
             entered = self.enter() => entered?,
         };
         let membership = self.identity.membership().cloned().expect("set by the bootstrap");
@@ -375,7 +374,7 @@ impl BringUp {
             &self.hello,
         );
         let replica_repair = ReplicaRepair::new(&self.services, request.clone());
-        let introduction = Introduction::new(&self.services, request, &membership, self.config.zone.clone());
+        let announcer = AddressAnnouncer::new(&self.services, request, &membership, self.config.zone.clone());
         let is_standalone = standalone::check(&self.config.data_dir)?;
         let node = self.assemble(membership, outcome, loader).await?;
         let health = kotoba_runtime::spawn(self.health.clone().watch(self.services.clone()));
@@ -400,11 +399,11 @@ impl BringUp {
         };
         let ended = tokio::select! {
             biased;
-            () = told(stopping) => Ok(()),
+            () = stop_requested(stopping) => Ok(()),
             error = node.peers.ousted() => Err(error),
             error = standalone::claimed(&config.data_dir, self.server.claims(), yields) => Err(error),
             error = protection::until_unprotected(config, &node.transactions) => Err(error),
-            error = introduction.keep_known(&node.handle) => Err(error),
+            error = announcer.keep_registered(&node.handle) => Err(error),
             never = node.drain_before_removal(drain_limit) => match never {},
             never = replica_repair.run(&mut self.identity) => never,
         };
@@ -412,26 +411,26 @@ impl BringUp {
         upgrading.abort();
         absences.abort();
         consistency_checker.abort();
-        // Aborted as asked; what it was about to say would come too late.
+        // Wait for the abort, so that it cannot overwrite the condition below.
         let _ = health.await;
-        self.health.tell(Condition::Stopping).await;
+        self.health.set_condition(Condition::Stopping).await;
         node.stop(drain_limit, &self.close).await;
         ended
     }
 
-    /// Brings the node into its cluster; meanwhile its services say for whom it waits.
+    /// Founds or joins the cluster. Meanwhile the services report which nodes it is waiting for.
     async fn enter(&mut self) -> Result<Outcome, ClusterError> {
-        let (waiting, mut told) = watch::channel(Vec::new());
+        let (waiting, mut updates) = watch::channel(Vec::new());
         let services = self.services.clone();
-        let telling = kotoba_runtime::spawn(async move {
-            while told.changed().await.is_ok() {
-                services.wait_for(told.borrow_and_update().clone());
+        let reporter = kotoba_runtime::spawn(async move {
+            while updates.changed().await.is_ok() {
+                services.wait_for(updates.borrow_and_update().clone());
             }
         });
         let (connector, claims) = (self.connector(), self.server.claims());
         let entered =
             bootstrap::run(&mut self.identity, &self.plan, &self.hello, &connector, claims, &waiting).await;
-        telling.abort();
+        reporter.abort();
         entered
     }
 
@@ -461,7 +460,7 @@ impl BringUp {
             .await
             .map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
         if let Some(member) = loaded.meta().members.get(&membership.peer) {
-            // Where it was last: a copy of this directory may run there.
+            // Probe the node's previous address, where a copy of this directory may be running.
             let (plan, hello, known) = (&self.plan, &self.hello, [member.address.as_str()]);
             bootstrap::come_back(&self.identity, &membership, plan, hello, &self.connector(), known).await?;
         }
@@ -553,7 +552,7 @@ struct Assembled {
     transactions: Arc<TransactionManager>,
 }
 
-/// How often queued writes are tried.
+/// The retry schedule of queued writes.
 fn pace(replication: &ReplicationConfig) -> Pace {
     Pace {
         burst: replication.max_retries,

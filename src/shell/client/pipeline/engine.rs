@@ -1,4 +1,4 @@
-//! The one task behind a pipeline.
+//! The pipeline's event loop.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -22,25 +22,25 @@ use tokio::{
 use super::{
     Completion, PipelineOptions, Refusals, Submission,
     lane::{Event, Lane},
-    window::{Flight, Stage, Window},
+    window::{InFlightWrite, Stage, Window},
 };
 use crate::{
     backoff::Backoff,
     codec::EncodedRequest,
     connection::{Client, outcome_of},
-    failure::{self, RequestName, Trace},
+    failure::{self, RequestName, RetryState},
 };
 
-/// Answers drained at a time.
-const DRAIN: usize = 512;
-/// How often the window is looked through while something waits to be sent again.
+/// The most events that are handled per iteration.
+const EVENT_BATCH_MAX: usize = 512;
+/// The sweep interval while writes wait for a retry.
 const TICK_BUSY: Duration = Duration::from_millis(10);
-/// How often it is looked through for writes without an answer.
-const TICK_CALM: Duration = Duration::from_millis(100);
-/// How often the cluster is asked for its leaders, at most.
+/// The sweep interval otherwise, which detects timeouts.
+const TICK_IDLE: Duration = Duration::from_millis(100);
+/// The minimum interval between route refreshes.
 const REFRESH_PAUSE: Duration = Duration::from_millis(100);
 /// How long a node that did not answer in time gets no new writes.
-const REST: Duration = Duration::from_secs(1);
+const LANE_COOLDOWN: Duration = Duration::from_secs(1);
 
 pub(super) struct Engine {
     client: Client,
@@ -55,7 +55,7 @@ pub(super) struct Engine {
     inbox: mpsc::Receiver<Event>,
     refreshed: Option<Instant>,
     stopped: bool,
-    anything_waits: bool,
+    has_waiting: bool,
 }
 
 impl Engine {
@@ -65,7 +65,7 @@ impl Engine {
         on_completion: Box<dyn FnMut(Completion, Option<Change>) + Send>,
     ) -> Self {
         options.in_flight = options.in_flight.clamp(1, STREAM_IN_FLIGHT_MAX);
-        let (events, inbox) = mpsc::channel(2 * DRAIN);
+        let (events, inbox) = mpsc::channel(2 * EVENT_BATCH_MAX);
         let mut engine = Self {
             client,
             options,
@@ -79,31 +79,31 @@ impl Engine {
             inbox,
             refreshed: None,
             stopped: false,
-            anything_waits: false,
+            has_waiting: false,
         };
-        engine.take_routes();
+        engine.sync_routes();
         engine
     }
 
     pub(super) async fn run(mut self, mut jobs: mpsc::Receiver<Submission>) {
-        let mut events = Vec::with_capacity(DRAIN);
+        let mut events = Vec::with_capacity(EVENT_BATCH_MAX);
         let mut taken = Vec::with_capacity(self.options.in_flight);
         let mut more = true;
-        let mut tick = Instant::now() + TICK_CALM;
+        let mut tick = Instant::now() + TICK_IDLE;
         while more || self.window.open() > 0 || !self.pending.is_empty() {
             let room = self.room();
             tokio::select! {
                 biased;
-                _ = self.inbox.recv_many(&mut events, DRAIN) => {}
+                _ = self.inbox.recv_many(&mut events, EVENT_BATCH_MAX) => {}
                 count = jobs.recv_many(&mut taken, room), if more && room > 0 => more = count > 0,
                 () = sleep_until(tick) => {
                     self.sweep(Instant::now());
-                    tick = Instant::now() + if self.anything_waits { TICK_BUSY } else { TICK_CALM };
+                    tick = Instant::now() + if self.has_waiting { TICK_BUSY } else { TICK_IDLE };
                 }
             }
             let now = Instant::now();
-            if !taken.is_empty() || self.anything_waits {
-                self.follow_client();
+            if !taken.is_empty() || self.has_waiting {
+                self.update_preferred_lane();
             }
             for event in events.drain(..) {
                 self.handle(event, now);
@@ -115,7 +115,7 @@ impl Engine {
                 more = false;
                 self.pending.clear();
             }
-            if self.anything_waits {
+            if self.has_waiting {
                 tick = tick.min(now + TICK_BUSY);
             }
         }
@@ -131,13 +131,13 @@ impl Engine {
                 return;
             }
             let Some(next) = self.pending.pop_front() else { return };
-            let flight = Flight {
+            let flight = InFlightWrite {
                 message: next.message,
                 partition: next.partition,
                 began: now,
                 stage: Stage::Waiting { until: now },
                 backoff: Backoff::default(),
-                trace: Trace::default(),
+                retry: RetryState::default(),
             };
             self.window.insert(next.request_id, flight);
             self.send(next.request_id, now);
@@ -146,22 +146,22 @@ impl Engine {
 
     fn handle(&mut self, event: Event, now: Instant) {
         match event {
-            Event::Answer { lane, response } => self.answer(lane, response, now),
-            Event::Broken { lane, generation, error } => self.broken(lane, generation, &error, now),
-            Event::Refreshed => self.take_routes(),
+            Event::Response { lane, response } => self.on_response(lane, response, now),
+            Event::Broken { lane, generation, error } => self.on_broken(lane, generation, &error, now),
+            Event::Refreshed => self.sync_routes(),
         }
     }
 
-    fn answer(&mut self, lane: usize, response: v1::ClientResponse, now: Instant) {
+    fn on_response(&mut self, lane: usize, response: v1::ClientResponse, now: Instant) {
         let id = response.request_id;
         if id == 0 {
-            return; // speaks of no write
+            return; // not a response to a write
         }
         if !response.leader_address.is_empty() {
             self.learn_leader(PartitionId(response.partition), &response.leader_address);
         }
         self.lanes[lane].backoff = Backoff::default();
-        self.client.hear_of_number(response.number);
+        self.client.observe_timestamp(response.number);
         let (change, log_index) = (change_from_wire(response.change()), response.log_index);
         match outcome_of(response) {
             Err(error) if self.needs_retry(id, &error, log_index) => self.postpone(id, lane, error, now),
@@ -185,25 +185,25 @@ impl Engine {
     }
 
     fn needs_retry(&mut self, id: u64, error: &ClusterError, log_index: u64) -> bool {
-        let Some(Flight { trace, message, .. }) = self.window.flight(id) else {
+        let Some(InFlightWrite { retry, message, .. }) = self.window.flight(id) else {
             return failure::is_retryable(error);
         };
-        trace.needs_retry(error, log_index, || v1::ClientRequest::decode(&message[..]).ok()?.operation)
+        retry.needs_retry(error, log_index, || v1::ClientRequest::decode(&message[..]).ok()?.operation)
     }
 
-    /// *Not now*: another attempt after a pause. An answer of a lane that was already given up is old.
+    /// Schedules a retry after a backoff. A response from a lane that the write has left is stale, and is ignored.
     fn postpone(&mut self, id: u64, lane: usize, error: ClusterError, now: Instant) {
         let Some(flight) = self.window.flight(id) else { return };
         if !matches!(flight.stage, Stage::Sent { lane: current, .. } if current == lane) {
             return;
         }
-        flight.trace.note(error);
+        flight.retry.record_failure(error);
         flight.stage = Stage::Waiting { until: now + flight.backoff.next() };
-        self.anything_waits = true;
+        self.has_waiting = true;
         self.refresh(now);
     }
 
-    fn broken(&mut self, lane: usize, generation: u64, error: &ClusterError, now: Instant) {
+    fn on_broken(&mut self, lane: usize, generation: u64, error: &ClusterError, now: Instant) {
         if self.lanes[lane].generation != generation {
             return;
         }
@@ -212,7 +212,7 @@ impl Engine {
         self.leaders.retain(|_, leader| *leader != lane);
         self.client.avoid(&self.lanes[lane].address);
         self.refresh(now);
-        let is_lost = |flight: &Flight| matches!(flight.stage, Stage::Sent { lane: on, .. } if on == lane);
+        let is_lost = |flight: &InFlightWrite| matches!(flight.stage, Stage::Sent { lane: on, .. } if on == lane);
         let lost: Vec<u64> =
             self.window.iter().filter(|(_, flight)| is_lost(flight)).map(|(id, _)| id).collect();
         let (is_denied, nodes) = (
@@ -221,9 +221,9 @@ impl Engine {
         );
         for id in lost {
             let Some(flight) = self.window.flight(id) else { continue };
-            flight.trace.note(error.clone());
+            flight.retry.record_failure(error.clone());
             flight.stage = Stage::Waiting { until: now };
-            if is_denied && flight.trace.is_hopeless(nodes) {
+            if is_denied && flight.retry.is_denied_everywhere(nodes) {
                 self.give_up(id, now);
             } else {
                 self.send(id, now);
@@ -231,29 +231,29 @@ impl Engine {
         }
     }
 
-    /// Sends what is due, sends elsewhere what got no answer, gives up what is too old.
+    /// Sends the writes that are due, reroutes those that timed out, and fails those past their deadline.
     fn sweep(&mut self, now: Instant) {
         let attempt_timeout = self.client.shared.options.attempt_timeout;
-        let (mut due, mut silent, mut dead) = (Vec::new(), Vec::new(), Vec::new());
-        self.anything_waits = false;
+        let (mut due, mut timed_out, mut expired) = (Vec::new(), Vec::new(), Vec::new());
+        self.has_waiting = false;
         for (id, flight) in self.window.iter() {
             // An attempt in flight may still take effect, so its answer or its timeout decides what the error says.
-            let is_undecided = matches!(flight.stage, Stage::Sent { .. }) && !flight.trace.is_in_doubt();
+            let is_undecided = matches!(flight.stage, Stage::Sent { .. }) && !flight.retry.is_in_doubt();
             if now - flight.began >= self.options.deadline && !is_undecided {
-                dead.push(id);
+                expired.push(id);
                 continue;
             }
             match flight.stage {
                 Stage::Waiting { until } if until <= now => due.push(id),
-                Stage::Waiting { .. } => self.anything_waits = true,
-                Stage::Sent { lane, at } if now - at >= attempt_timeout => silent.push((id, lane)),
+                Stage::Waiting { .. } => self.has_waiting = true,
+                Stage::Sent { lane, at } if now - at >= attempt_timeout => timed_out.push((id, lane)),
                 Stage::Sent { .. } | Stage::Held => {}
             }
         }
-        for id in dead {
+        for id in expired {
             self.give_up(id, now);
         }
-        for (id, lane) in silent {
+        for (id, lane) in timed_out {
             self.resend_elsewhere(id, lane, now);
         }
         for id in due {
@@ -264,18 +264,18 @@ impl Engine {
     fn give_up(&mut self, id: u64, now: Instant) {
         if let Some(flight) = self.window.remove(id) {
             let request = RequestName { client_id: self.client.client_id(), request_id: id };
-            let error = flight.trace.give_up(now - flight.began, &request);
+            let error = flight.retry.give_up(now - flight.began, &request);
             self.fail(id, error, now - flight.began);
         }
     }
 
     fn resend_elsewhere(&mut self, id: u64, lane: usize, now: Instant) {
-        self.lanes[lane].rests_until = Some(now + REST);
+        self.lanes[lane].cooldown_until = Some(now + LANE_COOLDOWN);
         self.client.avoid(&self.lanes[lane].address);
         self.refresh(now);
         let what = format!("node {} did not answer in time", self.lanes[lane].address);
         if let Some(flight) = self.window.flight(id) {
-            flight.trace.note(ClusterError::new(ErrorCode::UnknownOutcome, what));
+            flight.retry.record_failure(ClusterError::new(ErrorCode::UnknownOutcome, what));
             flight.stage = Stage::Waiting { until: now };
         }
         self.send(id, now);
@@ -294,7 +294,7 @@ impl Engine {
             self.open(lane);
             self.lanes[lane].send(EncodedRequest { message, acked_below })
         });
-        self.anything_waits |= sent.is_none();
+        self.has_waiting |= sent.is_none();
         let Some(flight) = self.window.flight(id) else { return };
         flight.stage = match sent {
             Some(lane) => Stage::Sent { lane, at: now },
@@ -302,8 +302,8 @@ impl Engine {
         };
     }
 
-    /// Prefers the node that the client finds best.
-    fn follow_client(&mut self) {
+    /// Prefers the lane of the client's best node.
+    fn update_preferred_lane(&mut self) {
         self.preferred = self.lane_of(&self.client.target(None)).unwrap_or(self.preferred);
     }
 
@@ -319,7 +319,7 @@ impl Engine {
         if self.lanes[lane].is_open() {
             return;
         }
-        // An address that cannot be dialled at all never becomes a lane: see `take_routes`.
+        // An address that cannot be dialled never becomes a lane: see `sync_routes`.
         if let Ok(channel) = self.client.shared.channels.channel(&self.lanes[lane].address) {
             self.lanes[lane].open(lane, channel, self.events.clone());
         }
@@ -345,8 +345,8 @@ impl Engine {
         Some(self.lanes.len() - 1)
     }
 
-    /// Takes over the nodes and leaders that the client knows.
-    fn take_routes(&mut self) {
+    /// Copies the nodes and leaders from the client's routes.
+    fn sync_routes(&mut self) {
         let routes = self.client.routes().clone();
         for address in routes.addresses() {
             self.lane_of(address);
@@ -366,7 +366,7 @@ impl Engine {
         self.refreshed = Some(now);
         let (client, events) = (self.client.clone(), self.events.clone());
         kotoba_runtime::spawn(async move {
-            // Where no node answers, what is known stays; the engine may be gone by then.
+            // If no node responds, the old routes stay. The engine may have stopped by then.
             let _ = client.refresh().await;
             let _ = events.send(Event::Refreshed).await;
         });

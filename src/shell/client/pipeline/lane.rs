@@ -10,19 +10,19 @@ use tonic::{Request, Status, codegen::http::uri::PathAndQuery};
 use crate::{
     backoff::Backoff,
     codec::{EncodedRequest, StreamCodec},
-    failure::Purpose,
+    failure::CallKind,
 };
 
 const EXECUTE_STREAM: &str = "/kotoba.cluster.v1.ClusterService/ExecuteStream";
 
-/// What the lanes tell the engine.
+/// Events for the engine.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// An answer came on this lane.
-    Answer { lane: usize, response: v1::ClientResponse },
+    /// A response arrived on this lane.
+    Response { lane: usize, response: v1::ClientResponse },
     /// The lane's stream of this generation has ended.
     Broken { lane: usize, generation: u64, error: ClusterError },
-    /// The client has asked a node for the cluster's leaders, or tried to.
+    /// A route refresh has finished, successfully or not.
     Refreshed,
 }
 
@@ -32,21 +32,21 @@ pub(super) struct Lane {
     pub(super) address: String,
     stream: Option<mpsc::Sender<EncodedRequest>>,
     pub(super) generation: u64,
-    /// Not used before this time: it broke, or did not answer.
-    pub(super) rests_until: Option<Instant>,
+    /// The lane is not used before this time, after a failure or a timeout.
+    pub(super) cooldown_until: Option<Instant>,
     pub(super) backoff: Backoff,
 }
 
 impl Lane {
     pub(super) fn new(address: String) -> Self {
-        Self { address, stream: None, generation: 0, rests_until: None, backoff: Backoff::default() }
+        Self { address, stream: None, generation: 0, cooldown_until: None, backoff: Backoff::default() }
     }
 
     pub(super) fn is_usable(&self, now: Instant) -> bool {
-        self.rests_until.is_none_or(|until| until <= now)
+        self.cooldown_until.is_none_or(|until| until <= now)
     }
 
-    /// Sends on the open stream. Gives back whether it could.
+    /// Sends on the open stream, and returns whether that succeeded.
     pub(super) fn send(&mut self, request: EncodedRequest) -> bool {
         self.stream.as_ref().is_some_and(|stream| stream.try_send(request).is_ok())
     }
@@ -56,27 +56,27 @@ impl Lane {
     }
 
     pub(super) fn open(&mut self, index: usize, channel: Signed, events: mpsc::Sender<Event>) {
-        // Room for a whole window, and for resent writes behind it.
+        // Room for a full window and for its retries.
         let (stream, requests) = mpsc::channel(2 * STREAM_IN_FLIGHT_MAX);
         self.stream = Some(stream);
         self.generation += 1;
         let (generation, address) = (self.generation, self.address.clone());
         kotoba_runtime::spawn(async move {
-            let ended = carry(index, channel, requests, &events).await;
-            let error = Purpose::Write.failure(&ended, &address);
-            // The engine is gone where this fails, and with it whoever would care.
+            let ended = run_stream(index, channel, requests, &events).await;
+            let error = CallKind::Write.failure(&ended, &address);
+            // This fails only if the engine has stopped.
             let _ = events.send(Event::Broken { lane: index, generation, error }).await;
         });
     }
 
-    pub(super) fn close(&mut self, rest: Instant) {
+    pub(super) fn close(&mut self, until: Instant) {
         self.stream = None;
-        self.rests_until = Some(rest);
+        self.cooldown_until = Some(until);
     }
 }
 
 /// Runs the stream to its end and says why it ended.
-async fn carry(
+async fn run_stream(
     lane: usize,
     channel: Signed,
     requests: mpsc::Receiver<EncodedRequest>,
@@ -88,14 +88,14 @@ async fn carry(
     }
     let path = PathAndQuery::from_static(EXECUTE_STREAM);
     let request = Request::new(ReceiverStream::new(requests));
-    let mut answers = match grpc.streaming(request, path, StreamCodec).await {
+    let mut responses = match grpc.streaming(request, path, StreamCodec).await {
         Ok(response) => response.into_inner(),
         Err(status) => return status,
     };
     loop {
-        match answers.message().await {
+        match responses.message().await {
             Ok(Some(response)) => {
-                if events.send(Event::Answer { lane, response }).await.is_err() {
+                if events.send(Event::Response { lane, response }).await.is_err() {
                     return Status::cancelled("the pipeline has ended");
                 }
             }

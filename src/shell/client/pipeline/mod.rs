@@ -1,10 +1,8 @@
-//! Thousands of writes in flight over one stream per node.
+//! Pipelined writes: thousands in flight over one stream per node.
 //!
-//! One task, the engine, owns everything: the window of unanswered writes, one lane (stream) per node,
-//! and the routes. It drains what arrived, sends what is due and sleeps; there is no task, channel or
-//! timer per write. Each write goes to the lane of its partition's leader. When a lane breaks, an answer
-//! says *not now*, or none comes in time, the unanswered writes are sent again on other lanes, encoded
-//! once and with the ids they had.
+//! One task, the engine, owns the window of unanswered writes, one lane (stream) per node, and the routes. There is no task, channel or
+//! timer per write. Each write goes to the lane of its partition's leader. After a broken lane, a retryable error or a timeout, the
+//! unanswered writes are resent on other lanes, with the same ids and encoding.
 //!
 //! **The span rule.** The ids in flight always lie within [`STREAM_IN_FLIGHT_MAX`] of the oldest
 //! unanswered one, and never exceed the outcomes a partition remembers per client. So a partition
@@ -33,27 +31,26 @@ use super::connection::{Client, Receipt};
 
 const _: () = assert!(STREAM_IN_FLIGHT_MAX <= SESSION_OUTCOMES_MAX, "the span rule");
 
-/// Writes handed over and not yet taken by the engine.
-const QUEUE: usize = 1024;
+/// The capacity of the queue to the engine.
+const QUEUE_CAPACITY: usize = 1024;
 
 /// What happens to the session after a refused write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusals {
-    /// A refusal is an answer; go on.
+    /// Report the refusal and continue.
     Continue,
-    /// Take no further writes, and never tell the cluster that the refused one is done with: a run that
-    /// repeats the same ids gets the same refusal.
+    /// Accept no further writes, and never acknowledge the refused one, so that a rerun with the same ids gets the same refusal.
     Stop,
 }
 
-/// How a [`Pipeline`] behaves.
+/// Options of a [`Pipeline`].
 #[derive(Clone, Debug)]
 pub struct PipelineOptions {
     /// Writes in flight, at most [`STREAM_IN_FLIGHT_MAX`].
     pub in_flight: usize,
     /// How long one write is tried before it is given up (60 s). An attempt in flight may first run to its own timeout.
     pub deadline: Duration,
-    /// What a refusal means.
+    /// What happens after a refusal.
     pub refusals: Refusals,
 }
 
@@ -79,7 +76,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// A write under this id. Ids of one pipeline must rise, with gaps as one likes.
+    /// A write with this request id. A pipeline's ids must increase, and may have gaps.
     #[must_use]
     pub fn new(request_id: u64, operation: v1::Operation, partition: Option<PartitionId>) -> Self {
         Self {
@@ -92,19 +89,19 @@ impl Job {
         }
     }
 
-    /// The same write with labels, types of properties or an edge's key. The cluster must have feature level 4.
+    /// Adds labels, property types or an edge key. Needs feature level 4.
     #[must_use]
     pub fn marked(self, marks: Marks) -> Self {
         Self { marks: (!marks.is_empty()).then(|| marks_to_wire(marks)), ..self }
     }
 
-    /// The same update, which writes no version where it changes nothing. Likewise.
+    /// Makes an update write no version if it changes nothing. Needs feature level 4.
     #[must_use]
     pub fn if_different(self) -> Self {
         Self { if_different: true, ..self }
     }
 
-    /// The same write, answered at this consistency level.
+    /// Sets the write's consistency level.
     #[must_use]
     pub fn at(mut self, consistency: v1::Consistency) -> Self {
         self.consistency = consistency;
@@ -117,13 +114,13 @@ impl Job {
 pub struct Completion {
     /// The write's id.
     pub request_id: u64,
-    /// As of [`Client::execute`].
+    /// As for [`Client::execute`].
     pub outcome: Result<Receipt, ClusterError>,
-    /// From the first sending to the answer.
+    /// The time from the first attempt to the response.
     pub elapsed: Duration,
 }
 
-/// What the engine takes in.
+/// An encoded write for the engine.
 #[derive(Debug)]
 struct Submission {
     request_id: u64,
@@ -157,22 +154,21 @@ impl Pipeline {
         Self::start_telling(client, options, move |completion, _| on_completion(completion))
     }
 
-    /// The same, and `on_completion` hears what each write did, as of [`Client::execute_marked`].
+    /// Like [`Pipeline::start`], but `on_completion` also gets each write's change, as with [`Client::execute_marked`].
     pub fn start_telling(
         client: &Client,
         options: PipelineOptions,
         on_completion: impl FnMut(Completion, Option<Change>) + Send + 'static,
     ) -> Self {
-        let (jobs, queue) = mpsc::channel(QUEUE);
+        let (jobs, queue) = mpsc::channel(QUEUE_CAPACITY);
         let engine = engine::Engine::new(client.clone(), options, Box::new(on_completion));
         Self { jobs, engine: kotoba_runtime::spawn(engine.run(queue)), client: client.clone(), last_id: 0 }
     }
 
-    /// Hands over one write; waits while the window is full.
+    /// Submits a write. Waits while the window is full.
     ///
     /// # Errors
-    /// An id that does not rise, a value that no node would read, or a pipeline that has stopped after a
-    /// refusal.
+    /// If the id does not increase, a value is nested too deeply, or the pipeline has stopped after a refusal.
     pub async fn submit(&mut self, job: Job) -> Result<(), ClusterError> {
         convert::check_depth(&job.operation)?;
         if job.request_id <= self.last_id {
@@ -204,7 +200,7 @@ impl Pipeline {
     /// Waits until every write has been answered or given up.
     ///
     /// # Errors
-    /// Where the engine or the callback failed by a mistake of the program.
+    /// If the engine or the callback panicked.
     pub async fn finish(mut self) -> Result<(), ClusterError> {
         let (closed, _) = mpsc::channel(1);
         self.jobs = closed;

@@ -6,36 +6,36 @@ use bytes::Bytes;
 use kotoba_placement::PartitionId;
 use tokio::time::Instant;
 
-use crate::{backoff::Backoff, failure::Trace};
+use crate::{backoff::Backoff, failure::RetryState};
 
-/// Where a write is at the moment.
+/// The state of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// Sent on this lane at this time.
     Sent { lane: usize, at: Instant },
     /// To be sent (again) at this time.
     Waiting { until: Instant },
-    /// Refused and kept, so that the session's floor stays below it.
+    /// Refused, and kept so that `acked_below` cannot pass it.
     Held,
 }
 
 /// One unanswered write.
 #[derive(Debug)]
-pub(super) struct Flight {
+pub(super) struct InFlightWrite {
     pub(super) message: Bytes,
     pub(super) partition: Option<PartitionId>,
     pub(super) began: Instant,
     pub(super) stage: Stage,
     pub(super) backoff: Backoff,
-    pub(super) trace: Trace,
+    pub(super) retry: RetryState,
 }
 
-/// Flights by id, all within `span` of the oldest.
+/// Writes by id, all within `span` of the oldest.
 #[derive(Debug)]
 pub(super) struct Window {
     span: u64,
     base: u64,
-    slots: VecDeque<Option<Flight>>,
+    slots: VecDeque<Option<InFlightWrite>>,
     open: usize,
 }
 
@@ -49,7 +49,7 @@ impl Window {
         self.open
     }
 
-    /// Every id below this one is done with.
+    /// Every id below this one is complete.
     pub(super) fn acked_below(&self) -> u64 {
         self.base
     }
@@ -59,8 +59,8 @@ impl Window {
         self.slots.is_empty() || id - self.base < self.span
     }
 
-    /// Takes in the next id; ids rise.
-    pub(super) fn insert(&mut self, id: u64, flight: Flight) {
+    /// Adds a write. Ids must increase.
+    pub(super) fn insert(&mut self, id: u64, flight: InFlightWrite) {
         assert!(self.admits(id), "the span rule: {id} from {}", self.base);
         if self.slots.is_empty() {
             self.base = id;
@@ -73,13 +73,13 @@ impl Window {
         self.open += 1;
     }
 
-    pub(super) fn flight(&mut self, id: u64) -> Option<&mut Flight> {
+    pub(super) fn flight(&mut self, id: u64) -> Option<&mut InFlightWrite> {
         let at = usize::try_from(id.checked_sub(self.base)?).ok()?;
         self.slots.get_mut(at)?.as_mut().filter(|flight| flight.stage != Stage::Held)
     }
 
-    /// The write is done with.
-    pub(super) fn remove(&mut self, id: u64) -> Option<Flight> {
+    /// Removes a completed write, and advances the window.
+    pub(super) fn remove(&mut self, id: u64) -> Option<InFlightWrite> {
         let at = usize::try_from(id.checked_sub(self.base)?).ok()?;
         let slot = self.slots.get_mut(at)?;
         if slot.as_ref().is_none_or(|flight| flight.stage == Stage::Held) {
@@ -94,7 +94,7 @@ impl Window {
         flight
     }
 
-    /// The write is answered, but the floor must not pass it.
+    /// Completes a write, but keeps `acked_below` from passing it.
     pub(super) fn hold(&mut self, id: u64) -> Option<Instant> {
         let flight = self.flight(id)?;
         flight.stage = Stage::Held;
@@ -103,8 +103,8 @@ impl Window {
         Some(began)
     }
 
-    /// The ids and flights that are neither answered nor held, oldest first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Flight)> {
+    /// The writes that are neither answered nor held, oldest first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &InFlightWrite)> {
         let ids = self.base..;
         ids.zip(&self.slots).filter_map(|(id, slot)| {
             slot.as_ref().filter(|flight| flight.stage != Stage::Held).map(|flight| (id, flight))
@@ -120,15 +120,15 @@ mod tests {
 
     use super::*;
 
-    fn flight() -> Flight {
+    fn flight() -> InFlightWrite {
         let now = Instant::now();
-        Flight {
+        InFlightWrite {
             message: Bytes::new(),
             partition: None,
             began: now,
             stage: Stage::Waiting { until: now },
             backoff: Backoff::default(),
-            trace: Trace::default(),
+            retry: RetryState::default(),
         }
     }
 
@@ -166,7 +166,7 @@ mod tests {
                 }
                 prop_assert_eq!(window.open(), set.len());
                 prop_assert!(window.iter().map(|(id, _)| id).eq(set.iter().copied()));
-                // Never beyond an unanswered id: what is below may be forgotten by the cluster.
+                // `acked_below` never passes an unanswered id, since the cluster may forget what is below it.
                 prop_assert!(set.first().is_none_or(|oldest| window.acked_below() == *oldest));
                 prop_assert!(window.acked_below() <= last + 1);
             }

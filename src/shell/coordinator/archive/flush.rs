@@ -34,7 +34,7 @@ const PURGE_WAIT: Duration = Duration::from_secs(15);
 pub(super) type Flush = (SealEpoch, watch::Receiver<Option<Result<(), ClusterError>>>);
 
 impl Databases {
-    /// Archives all that was acknowledged before the call. Returns within `limit`, and warns of what it has not reached.
+    /// Archives everything that was acknowledged before the call. Returns within `limit`, and warns about any unfinished database.
     pub async fn flush_archive(self: &Arc<Self>, limit: Duration) {
         let Some(service) = self.archive.get().filter(|_| self.default.router.has_commit_ids()) else {
             return;
@@ -79,10 +79,10 @@ impl Databases {
         matches!(timeout(limit, Box::pin(service.flush(home))).await, Ok(Ok(())))
     }
 
-    /// For how long at most the archive keeps what is deleted now. `None`: there is no archive. `Some(None)`: nothing expires.
+    /// The longest time for which the archive keeps data that is deleted now. `None`: there is no archive. `Some(None)`: nothing expires.
     pub(crate) fn archive_period(&self) -> Option<Option<Duration>> {
         let config = &self.archive.get()?.config;
-        // The next full backup must pass the cutoff, and the expiry that finds it there follows a later one.
+        // Two intervals: the next full backup must pass the cutoff, and the expiry that notices it runs after a later one.
         Some(config.keep.map(|keep| keep.saturating_add(config.full_interval.saturating_mul(2))))
     }
 
@@ -103,7 +103,7 @@ impl Databases {
         if self.default.router.handle.shared.directory().is_purged(id) { Ok(()) } else { flushed }
     }
 
-    /// The same for `PURGE DATABASE`, which is also how an admin gets rid of a database that has lost its quorum.
+    /// Like `archive_dropped`, for `PURGE DATABASE`, which must also be able to remove a database that has lost its quorum.
     pub(crate) async fn archive_dropped_if_readable(
         self: &Arc<Self>,
         id: DatabaseId,
@@ -182,7 +182,7 @@ impl ArchiveService {
     }
 }
 
-/// The last nodes of a stopping cluster can read nothing, and should not wait for that.
+/// Returns when the quorum is lost: the last nodes of a stopping cluster cannot read, and should not wait.
 async fn until_quorum_is_lost(home: &Arc<TransactionManager>) -> ClusterError {
     loop {
         let router = Arc::clone(&home.current().router);

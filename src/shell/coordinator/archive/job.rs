@@ -1,4 +1,4 @@
-//! Archives one database while this node leads its control group: a round at each interval, and the chores that [`Upkeep`] asks for.
+//! Archives one database while this node leads its control group: a round at each interval, and the maintenance that [`Upkeep`] schedules.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -32,7 +32,7 @@ impl Job {
         };
         let archiving = async {
             let archiver = self.resume().await;
-            join(self.archive_changes(&archiver), self.keep_up(&archiver)).await
+            join(self.archive_changes(&archiver), self.run_upkeep(&archiver)).await
         };
         tokio::select! {
             biased;
@@ -83,7 +83,7 @@ impl Job {
         }
     }
 
-    async fn keep_up(&self, archiver: &Archiver) {
+    async fn run_upkeep(&self, archiver: &Archiver) {
         let (service, database, origin) = (&self.service, self.home.database(), Instant::now());
         let mut upkeep = Upkeep::new(service.config.interval);
         let mut sweeper = Sweeper::new(archiver.folder.clone());
@@ -140,7 +140,7 @@ impl Job {
 
     async fn take_full_backup(&self, archiver: &Archiver) -> Result<u64, ClusterError> {
         let (service, database) = (&self.service, self.home.database());
-        let (_turn, began) = (service.full_backup_turn.lock().await, Instant::now());
+        let (_guard, began) = (service.full_backup_turn.lock().await, Instant::now());
         service.update(database, |job| job.full_backup_hold = Some(self.home.router.known().stride_start()));
         let written = archiver.take_full_backup(&LayoutSource(self.home.serving().await)).await;
         service.update(database, |job| job.full_backup_hold = None);

@@ -35,7 +35,7 @@ use self::{
 use crate::{Databases, TransactionManager, history::retention::unless_stopped};
 
 const TICK: Duration = Duration::from_secs(1);
-/// A further database that issues no timestamp for so long is read only rarely, so that it can hibernate.
+/// A non-default database that issues no timestamp for this long is read only rarely, so that it can hibernate.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 /// Intervals for which a late archiver holds the horizon back. An unreachable store must not fill the disks.
 const HOLD_INTERVALS: u32 = 20;
@@ -43,7 +43,7 @@ const HOLD_INTERVALS: u32 = 20;
 #[derive(Clone, Debug)]
 pub struct ArchiveConfig {
     pub store: Arc<dyn Store>,
-    /// Between two segments of changes, and between two full backups.
+    /// The intervals between change segments, and between full backups.
     pub interval: Duration,
     pub full_interval: Duration,
     /// How far back restores must reach. `None`: nothing expires.
@@ -63,9 +63,9 @@ pub(crate) struct ArchiveService {
 #[derive(Debug, Default)]
 struct State {
     jobs: BTreeMap<DatabaseId, JobProgress>,
-    /// Each database's append epoch on this node, and since when it has that.
+    /// Each database's append epoch on this node, and when that last changed.
     appends: BTreeMap<DatabaseId, (u64, Instant)>,
-    /// Those of dropped databases that are under way.
+    /// The flushes of dropped databases that are in progress.
     flushes: BTreeMap<DatabaseId, Flush>,
     /// The last loss of an object, and when it was found.
     loss: Option<(String, Instant)>,

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use super::ArchiveService;
 use crate::Databases;
 
-/// A round that takes so long is reported, although no request has failed yet.
+/// A round that takes this long is reported, even if no request has failed yet.
 const ROUND_MAX: Duration = Duration::from_secs(30);
-/// How long a loss is reported. A new full backup does not bring the lost times back.
+/// How long a loss is reported. A new full backup does not make the lost period restorable.
 const LOSS_REPORTED: Duration = Duration::from_hours(24);
 
 /// The state of a node's archivers.

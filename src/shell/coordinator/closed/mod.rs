@@ -35,7 +35,7 @@ const ROUND_WAIT: Duration = Duration::from_secs(2);
 const DEMAND: Duration = Duration::from_secs(5);
 /// The age up to which a projection behind the safe timestamp is preferred to it.
 const PROJECTION_AGE_MAX: Duration = Duration::from_secs(1);
-/// How often readers look at the local replicas, at most.
+/// The minimum interval at which readers refresh the safe timestamp from the local replicas.
 const REFRESH: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(super) struct ClosingService {
     proposer: Arc<Proposer>,
     reads: Arc<ReadService>,
     projection: Arc<ProjectionService>,
-    /// Readers that wait are told when a round has made progress.
+    /// Waiting readers are notified when a round has made progress.
     state: watch::Sender<State>,
     /// Starts the next round at once.
     wanted: Arc<Notify>,
@@ -55,7 +55,7 @@ pub(super) struct ClosingService {
 struct State {
     safe: SafeTimestamp<Instant>,
     refreshed_at: Option<Instant>,
-    /// The node had no replica of some partition then.
+    /// Whether the node lacked a replica of some partition at that refresh.
     is_partial: bool,
     last_reader: Option<Instant>,
     /// The lowest maximum staleness since weak reads came into demand.
@@ -64,7 +64,7 @@ struct State {
     served: Timestamp,
     /// The latest round that had begun when a reader was served.
     served_in: u64,
-    /// Counts the rounds that have begun and ended, and names the last that a reader waits for.
+    /// The numbers of rounds begun and ended, and the last round that a reader waits for.
     begun: u64,
     ended: u64,
     awaited: u64,
@@ -77,7 +77,7 @@ impl State {
     }
 }
 
-/// What a weak reader begins with.
+/// The snapshot of a weak read.
 pub(super) struct WeakSnapshot {
     pub(super) snapshot: ReadSnapshot,
     pub(super) projection: Option<Arc<ProjectionSnapshot>>,
@@ -162,7 +162,7 @@ impl ClosingService {
         if !was_in_demand {
             self.wanted.notify_one();
         }
-        // Only rounds tell how far other nodes' replicas have come.
+        // Only rounds report the progress of other nodes' replicas.
         let is_outdated = is_partial && !was_in_demand;
         match self.candidate(options) {
             Some(candidate) if !is_outdated => Some(candidate),
@@ -212,20 +212,20 @@ impl ClosingService {
         // No snapshot has an age before a round covers it, and the round's entries may be applied before it reaches the projection.
         let was_served_in_round = state.begun > state.ended && state.served_in == state.begun;
         let is_usable = |candidate: &Candidate| match &candidate.projection {
-            // A round is bringing it further, and a reader that waited for that would wait for the leaders.
+            // A round is advancing this projection, and waiting for it would mean waiting for the leaders.
             Some(snapshot) if snapshot.through < safe => {
                 !is_cut_off
                     && snapshot.through >= state.served
                     && candidate.age.map_or(was_served_in_round, |age| age < PROJECTION_AGE_MAX)
             }
-            // What a projection beyond the safe timestamp lacks, only the leaders can serve.
+            // If the projection is ahead of the safe timestamp, only the leaders can serve the data that it lacks.
             Some(snapshot) => candidate.is_closed || !is_cut_off || snapshot.projection.is_complete(),
             None => true,
         };
         of(projection).filter(is_usable).or_else(|| of(None))
     }
 
-    /// Takes in what the local replicas have applied.
+    /// Raises the safe timestamp from the local replicas' closed timestamps.
     fn refresh_safe_timestamp(&self) {
         let is_due = self.update(|state| {
             let is_due = state.refreshed_at.is_none_or(|at| at.elapsed() >= REFRESH);

@@ -10,7 +10,7 @@ use kotoba_txn::Timestamp;
 use super::ClosingService;
 use crate::{
     calls::{self, Call, Reply},
-    read::transport::ADMISSION,
+    read::transport::ADMISSION_TIMEOUT,
 };
 
 impl ClosingService {
@@ -22,7 +22,7 @@ impl ClosingService {
         }
     }
 
-    /// Stands for the admission of a round at or below the safe timestamp, which needs no leader.
+    /// Replaces the admission of a round at or below the safe timestamp, which needs no leader.
     pub(crate) fn closed_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
         let is_unchanged = |partition: &PartitionId| {
             self.closed_here(*partition) >= Some(timestamp)
@@ -59,7 +59,7 @@ impl ClosingService {
             if peer == self.router.peer() {
                 return self.serve_closed(&partitions);
             }
-            match calls::send(&self.router, peer, || Call::Closed(partitions.clone()), ADMISSION).await {
+            match calls::send(&self.router, peer, || Call::Closed(partitions.clone()), ADMISSION_TIMEOUT).await {
                 Ok(Some(Reply::Closed(closed))) if closed.len() == partitions.len() => closed,
                 _ => vec![None],
             }

@@ -1,5 +1,5 @@
-//! Closing rounds: often while weak reads are in demand, and otherwise a moment after a write, so that a node which loses the
-//! majority has a recent snapshot.
+//! Rounds that advance the closed timestamps. They run often while weak reads are in demand, and otherwise shortly after a write, so that a
+//! node which loses the majority has a recent snapshot.
 
 use std::{
     sync::{Arc, Weak},
@@ -24,9 +24,9 @@ use crate::backoff;
 
 /// The pause between rounds while weak reads are in demand.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The same where the last round found no write, and this node has seen none since.
+/// The pause if the last round found no write, and this node has seen none since.
 const QUIET_INTERVAL: Duration = Duration::from_millis(750);
-/// How long a version stays above the closed timestamps otherwise. It doubles after each failed round.
+/// How long a version may stay above the closed timestamps without demand. It doubles after each failed round.
 const DELAY: Duration = Duration::from_millis(750);
 const DOUBLINGS_MAX: u32 = 5;
 /// How long a round may take.
@@ -36,12 +36,12 @@ const INTENT_WAIT: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 struct Rounds {
-    /// All clocks were advanced to this.
+    /// The timestamp to which all partition clocks were advanced.
     advanced: Timestamp,
     failures: u32,
     /// The node's count of versions when its partitions last had none above their closed timestamps.
     versions: Option<u64>,
-    /// Such a version's timestamp, and when it was noticed.
+    /// The timestamp of a version above the closed timestamps, and when it was noticed.
     unclosed: Option<(Timestamp, Instant)>,
     /// When the last round began and the node's count of versions then, if it found no write.
     quiet: Option<(Instant, u64)>,
@@ -52,7 +52,7 @@ pub(super) async fn run(weak: Weak<ClosingService>, wanted: Arc<Notify>, databas
     let (mut rounds, mut due) = (Rounds::default(), Instant::now() + TICK);
     loop {
         database.active().await;
-        // Either ends the pause.
+        // A timeout and a notification both end the pause.
         let _ = timeout(left(due), wanted.notified()).await;
         let Some(closing) = weak.upgrade() else { return };
         let is_in_demand = closing.state.borrow().is_in_demand();

@@ -10,12 +10,12 @@ use tokio::time::Instant;
 
 /// Nobody waits for the deletion of a transaction record.
 const FORGET_INTERVAL: Duration = Duration::from_millis(200);
-/// Intents make reads dearer, so they stay only briefly.
+/// Intents slow reads down, so they are resolved soon.
 const FINISH_INTERVAL: Duration = Duration::from_millis(20);
-/// How long intents are resolved at once, after one was in somebody's way.
+/// How long intents are resolved eagerly after one has blocked a transaction.
 const EAGER_PERIOD: Duration = Duration::from_secs(2);
 
-/// What a node knows of its commits and their readers.
+/// Tracks this node's concurrent commits, and when an intent last blocked a transaction.
 #[derive(Debug, Default)]
 pub(crate) struct CleanupSchedule(Mutex<State>);
 

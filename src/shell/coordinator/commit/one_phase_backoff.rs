@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// Commits that take locks between two attempts, at most.
+/// The maximum number of two-phase commits between two attempts.
 const SKIPS_MAX: u32 = 63;
 
 /// Exponential backoff, counted in commits. It grows while more attempts fail than succeed.

@@ -18,7 +18,7 @@ use kotoba_txn::Timestamp;
 use super::{proposal::Committer, two_phase::TwoPhaseCommit};
 use crate::{Transaction, effects::DeferredChange};
 
-/// A commit in one log entry lands at its partition's clock. That may be this much behind, so that its time is right to 100 ms.
+/// A one-phase commit takes its partition's clock as its timestamp. That clock may lag this much, so the commit time is right to 100 ms.
 const TIMESTAMP_AGE_MAX: Duration = Duration::from_millis(80);
 
 impl Transaction {
@@ -38,7 +38,7 @@ impl Transaction {
             activity.contention.release();
             return Ok(());
         }
-        // Counted before the commit is past aborting, so that a drain either aborts it or waits for it.
+        // Register before the commit becomes unabortable, so that a drain either aborts it or waits for it.
         let _work = self.manager.drain.guard();
         activity.begin_commit()?;
         let writes = prepared.iter().flat_map(|prepared| prepared.writes.values()).map(Vec::len).sum();
@@ -71,7 +71,7 @@ impl Transaction {
             let user = self.activity.client.login.name();
             self.commit_writes(prepared.writes, prepared.header, user).await?;
         }
-        if deferred.is_empty() { Ok(()) } else { Box::pin(manager.make_deferred(deferred, has_writes)).await }
+        if deferred.is_empty() { Ok(()) } else { Box::pin(manager.apply_deferred(deferred, has_writes)).await }
     }
 
     /// The part of a commit that has no effect yet. `None`: there is nothing to write.

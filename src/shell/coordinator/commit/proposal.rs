@@ -29,7 +29,7 @@ use tokio::{
 use crate::backoff;
 
 /// How long to wait for one response.
-pub(crate) const ANSWER: Duration = Duration::from_secs(2);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A step of a large commit may take this many times `request_timeout`: giving up costs much, and after a change of leader the
 /// successor may have many chunks to apply.
@@ -88,7 +88,7 @@ impl Proposer {
             .map_err(|error| refused(&error, partition))
     }
 
-    /// The same, where a refusal by the entry's session is an answer too.
+    /// Like `propose`, but returns a refusal by the entry's session as a value.
     pub(crate) async fn propose_answered(
         &self,
         partition: PartitionId,
@@ -112,7 +112,7 @@ impl Proposer {
                             .ok()?
                         {
                             Applied { outcome: AppliedOutcome::Transaction(answer), .. } => Some(answer),
-                            // The partition has not heard of the cluster's feature level yet.
+                            // The partition has not applied the cluster's feature level yet.
                             _ => None,
                         }
                     }
@@ -129,12 +129,12 @@ impl Proposer {
                 std::future::pending::<()>().await;
             };
             // A retry appends the entry again. A large one is probably slow, not lost, and a local leader reports a loss itself.
-            let patience = match route {
-                _ if bytes.len() <= LARGE_ENCODED_BYTES => ANSWER,
+            let attempt_timeout = match route {
+                _ if bytes.len() <= LARGE_ENCODED_BYTES => RESPONSE_TIMEOUT,
                 Route::Here => left(until),
-                Route::Peer(_) | Route::Nobody => ANSWER.max(left(until) / 3),
+                Route::Peer(_) | Route::Nobody => RESPONSE_TIMEOUT.max(left(until) / 3),
             };
-            let answer = timeout(left(until).min(patience), async {
+            let answer = timeout(left(until).min(attempt_timeout), async {
                 tokio::select! {
                     biased;
                     answer = Step::Proposal.run(partition.group(), answer) => answer,

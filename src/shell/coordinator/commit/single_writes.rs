@@ -28,13 +28,13 @@ use tokio::sync::mpsc;
 
 use crate::{Transaction, TransactionManager};
 
-/// Operations of one transaction, at most.
+/// The maximum number of operations in one transaction.
 const OPERATIONS_MAX: usize = 256;
-/// Concurrent transactions. Each examines the intents of the others.
+/// The maximum number of concurrent transactions. Each examines the intents of the others.
 const AT_ONCE: usize = 4;
 
-/// A deferred write, and who waits for it.
-struct Waiting {
+/// A deferred write and its reply channel.
+struct PendingWrite {
     deferred: Deferred,
     edge: Option<DeferredEdge>,
     reply: Reply,
@@ -43,16 +43,16 @@ struct Waiting {
 /// Runs hooks as long as the node runs. Hooks that arrive meanwhile are batched.
 pub(crate) async fn run(
     transactions: Weak<TransactionManager>,
-    mut asked: mpsc::UnboundedReceiver<(TransactionHook, Reply)>,
+    mut hooks: mpsc::UnboundedReceiver<(TransactionHook, Reply)>,
 ) {
     let (ended, mut endings) = mpsc::unbounded_channel();
     let (mut arrived, mut running) = (Vec::new(), 0);
-    let mut waiting: VecDeque<((PartitionId, String), Vec<Waiting>)> = VecDeque::new();
+    let mut waiting: VecDeque<((PartitionId, String), Vec<PendingWrite>)> = VecDeque::new();
     loop {
         tokio::select! {
             biased;
             _ = endings.recv() => running -= 1,
-            count = asked.recv_many(&mut arrived, 4096) => if count == 0 { return; },
+            count = hooks.recv_many(&mut arrived, 4096) => if count == 0 { return; },
         }
         let Some(transactions) = transactions.upgrade() else { return };
         let (mut allocating, mut refreshing) = (Vec::new(), Vec::new());
@@ -70,24 +70,24 @@ pub(crate) async fn run(
                 TransactionHook::Finish(partition, holders) => {
                     let transactions = Arc::clone(&transactions);
                     kotoba_runtime::spawn(async move {
-                        tell([reply], &transactions.intents.finish_committed(partition, holders).await);
+                        reply_all([reply], &transactions.intents.finish_committed(partition, holders).await);
                     });
                     continue;
                 }
             };
             let Some((deferred, edge)) = Deferred::decode(&bytes) else {
-                tell([reply], &Err(errors::malformed("what a partition handed back cannot be read")));
+                reply_all([reply], &Err(errors::malformed("what a partition handed back cannot be read")));
                 continue;
             };
-            let has_room = |batch: &[Waiting]| {
+            let has_room = |batch: &[PendingWrite]| {
                 batch.len() < bound!(OPERATIONS_MAX, 2)
                     && is_one_chunk(
                         batch.iter().map(|other| &other.deferred.block[..]).chain([&deferred.block[..]]),
                     )
             };
             match waiting.iter_mut().find(|(of, batch)| *of == group && has_room(batch)) {
-                Some((_, batch)) => batch.push(Waiting { deferred, edge, reply }),
-                None => waiting.push_back((group, vec![Waiting { deferred, edge, reply }])),
+                Some((_, batch)) => batch.push(PendingWrite { deferred, edge, reply }),
+                None => waiting.push_back((group, vec![PendingWrite { deferred, edge, reply }])),
             }
         }
         while running < bound!(AT_ONCE)
@@ -96,7 +96,7 @@ pub(crate) async fn run(
             running += 1;
             let (transactions, ended) = (Arc::clone(&transactions), ended.clone());
             kotoba_runtime::spawn(async move {
-                transactions.answer_batch(partition, &user, batch).await;
+                transactions.run_batch(partition, &user, batch).await;
                 let _ = ended.send(());
             });
         }
@@ -104,12 +104,12 @@ pub(crate) async fn run(
             let transactions = Arc::clone(&transactions);
             kotoba_runtime::spawn(async move {
                 transactions.timestamps.refresh_timestamp().await;
-                tell(refreshing, &Ok(()));
+                reply_all(refreshing, &Ok(()));
             });
         }
         if !allocating.is_empty() {
             kotoba_runtime::spawn(async move {
-                tell(
+                reply_all(
                     allocating,
                     &transactions
                         .timestamps
@@ -127,17 +127,17 @@ fn is_one_chunk<'a>(blocks: impl Iterator<Item = &'a [u8]>) -> bool {
     blocks.map(|block| block.len() + Write::OVERHEAD_BYTES).sum::<usize>() <= staging().chunk_bytes
 }
 
-fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError>) {
+fn reply_all(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError>) {
     // The requester may have stopped waiting.
     replies.into_iter().for_each(|reply| _ = reply.send(done.clone()));
 }
 
 impl TransactionManager {
     /// A memory error rejects a queued write for good, so a write gets one only if it fails alone, on a node with memory to spare.
-    async fn answer_batch(self: &Arc<Self>, partition: PartitionId, user: &str, batch: Vec<Waiting>) {
+    async fn run_batch(self: &Arc<Self>, partition: PartitionId, user: &str, batch: Vec<PendingWrite>) {
         let mut batches = vec![batch];
         while let Some(mut batch) = batches.pop() {
-            let mut done = self.carry_out(partition, user, &mut batch).await;
+            let mut done = self.commit_batch(partition, user, &mut batch).await;
             if let Err(error) = &done
                 && error.code() == ErrorCode::TooLarge
             {
@@ -148,16 +148,16 @@ impl TransactionManager {
                     continue;
                 }
             }
-            tell(batch.into_iter().map(|waiting| waiting.reply), &done);
+            reply_all(batch.into_iter().map(|waiting| waiting.reply), &done);
         }
     }
 
     /// Rejects the writes that cannot join the transaction, and commits the rest.
-    async fn carry_out(
+    async fn commit_batch(
         self: &Arc<Self>,
         partition: PartitionId,
         user: &str,
-        batch: &mut Vec<Waiting>,
+        batch: &mut Vec<PendingWrite>,
     ) -> Result<(), ClusterError> {
         batch.retain(|waiting| !waiting.reply.is_closed());
         let mut transaction = self.begin().await?;
@@ -167,7 +167,7 @@ impl TransactionManager {
         let (mut writes, mut operations) = (Vec::new(), Vec::new());
         for (waiting, refusal) in std::mem::take(batch).into_iter().zip(refusals) {
             if let Some(refusal) = refusal {
-                tell([waiting.reply], &Err(refusal));
+                reply_all([waiting.reply], &Err(refusal));
                 continue;
             }
             let Deferred { operation, block } = waiting.deferred.clone();
@@ -183,8 +183,8 @@ impl TransactionManager {
         if writes.is_empty() {
             return Ok(());
         }
-        let terms = CommitHeader { version: catalogue.version, operations };
-        transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms, user.to_owned()).await
+        let header = CommitHeader { version: catalogue.version, operations };
+        transaction.commit_writes(BTreeMap::from([(partition, writes)]), header, user.to_owned()).await
     }
 }
 
@@ -193,11 +193,11 @@ impl Transaction {
     async fn refusals(
         &mut self,
         catalogue: &Catalogue,
-        batch: &[Waiting],
+        batch: &[PendingWrite],
     ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
         let (mut nodes, mut edges, mut refusals) = (Vec::new(), Vec::new(), Vec::new());
         let (mut identities, mut requests) = (BTreeSet::new(), BTreeSet::new());
-        for Waiting { deferred: Deferred { operation, block }, edge, .. } in batch {
+        for PendingWrite { deferred: Deferred { operation, block }, edge, .. } in batch {
             match edge {
                 Some(DeferredEdge { label, source, target }) => {
                     edges.push(values::relationship_of(

@@ -31,8 +31,8 @@ use super::{
 };
 use crate::{TransactionManager, locks::resolver::lock_timeout, supervision::activity::Activity};
 
-/// A commit that writes more bytes or has read more entities renews its locks. A small one is quick unless a partition is
-/// unavailable, and should then give way.
+/// A commit that writes more bytes or has read more entities renews its locks. A small one is quick unless a partition is unavailable, and
+/// should then let its locks expire.
 const UNRENEWED_BYTES_MAX: usize = 128 << 10;
 const UNRENEWED_ENTITIES_MAX: usize = 4096;
 
@@ -56,7 +56,7 @@ enum Completion<'a> {
 }
 
 impl TwoPhaseCommit {
-    /// Returns at the decision. The commit is a task of its own: if its caller is gone, its locks would block other transactions.
+    /// Returns at the decision. The commit runs as its own task, because the locks of a cancelled one would block other transactions.
     pub(crate) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> CommitResult {
         let ((client, result), work) = (oneshot::channel(), self.manager.drain.guard());
         kotoba_runtime::spawn(async move {
@@ -195,7 +195,7 @@ impl TwoPhaseCommit {
         schedule: &mut Commit<'_>,
     ) -> Option<Duration> {
         if let (Entry::Commit { .. }, Some(activity)) = (entry, self.activity.upgrade()) {
-            // The next in the queue starts above the commit timestamp, and its first read waits for this entry.
+            // The next waiter starts above the commit timestamp, and its first read waits for this entry.
             activity.contention.release();
         }
         if entry.ends_another(attempt) {

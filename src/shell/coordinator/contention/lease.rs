@@ -14,7 +14,7 @@ use tokio::{
 use super::{LockRequest, LockService};
 use crate::{locks::resolver::lock_timeout, supervision::activity::Activity};
 
-/// After this long a waiter goes on without its lock, so that a holder which never ends blocks nobody for ever.
+/// After this long a waiter proceeds without its lock, so that a stuck holder cannot block it for ever.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The lock is released when this is dropped.

@@ -18,7 +18,7 @@ use tokio::{
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::{
-    commit::proposal::ANSWER,
+    commit::proposal::RESPONSE_TIMEOUT,
     locks::resolver::{IntentResolver, lock_timeout},
     read::{remote::RemoteRequest, transport::ReadService},
 };
@@ -123,7 +123,7 @@ impl LockService {
     pub(super) async fn send(&self, request: LockRequest) -> Option<LockStatus> {
         match self.router.route(GroupId::META, 0) {
             Route::Here => self.serve(request).await,
-            Route::Peer(peer) => self.reads.send_remote(peer, &RemoteRequest::Lock(request), ANSWER).await?,
+            Route::Peer(peer) => self.reads.send_remote(peer, &RemoteRequest::Lock(request), RESPONSE_TIMEOUT).await?,
             Route::Nobody => None,
         }
     }

@@ -30,7 +30,7 @@ use crate::{PAUSE, TransactionManager};
 pub(super) const ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
 /// How long a command without `WAIT` waits for its database.
 pub(super) const DEFAULT_WAIT: Duration = Duration::from_secs(30);
-/// A century. A longer time in a command or a setting means as much.
+/// A century. Longer times in commands and settings are capped to this.
 const SECONDS_MAX: u64 = 100 * 365 * 86_400;
 
 impl Databases {
@@ -103,12 +103,12 @@ impl Databases {
         login: &Login,
         command: &DatabaseCommand,
     ) -> bool {
-        let DatabaseCommand::Create { source: Some(source), as_of: Some(moment), .. } = command else {
+        let DatabaseCommand::Create { source: Some(source), as_of: Some(point), .. } = command else {
             return false;
         };
         let checking = async {
             let source = self.open(&DatabaseRef::name(source).with_data()?, login).await?;
-            let snapshot = source.snapshot_at(source.point_in_time(moment)?).await?;
+            let snapshot = source.snapshot_at(source.point_in_time(point)?).await?;
             Ok::<_, ClusterError>(source.retention()?.erased > snapshot)
         };
         checking.await.unwrap_or(false)
@@ -149,8 +149,8 @@ impl Databases {
             source.as_ref().map_or(1, |(source, _)| source.layout().partitions.min(DATABASE_PARTITIONS_MAX));
         let partitions = partition_count("create", name, options.partitions.unwrap_or(inherited.into()))?;
         let past = match &source {
-            Some((source, Some(moment))) => Some(
-                source.snapshot_at(source.point_in_time(moment).map_err(failure)?).await.map_err(failure)?,
+            Some((source, Some(point))) => Some(
+                source.snapshot_at(source.point_in_time(point).map_err(failure)?).await.map_err(failure)?,
             ),
             _ => None,
         };
@@ -189,7 +189,7 @@ impl Databases {
                         Err(why) => return Err(refusal("replace", name, why)),
                     }
                 }
-                // A copy that was never usable has nothing to lose.
+                // A copy that was never usable has no data to lose.
                 (Some(id), IfExists::Replace) => self.drop_database(id, false, Wait::Default).await?,
                 (Some(id), IfExists::Keep) if self.directory().is_open(id) => {
                     return self.wait_for(id, wait).await;
@@ -301,7 +301,7 @@ impl Databases {
         })
     }
 
-    /// What `SHOW DROPPED DATABASES` says of a database that is dropped now. Only a database that is destroyed has 0.
+    /// The expiry time of a database that is dropped now, for `SHOW DROPPED DATABASES`. Only a destroyed database has 0.
     pub(super) fn kept_until(&self) -> u64 {
         let kept = self.default.settings().keep_dropped().as_secs().min(SECONDS_MAX);
         (clock::time_of_day().as_secs() + kept).max(1)
@@ -317,7 +317,7 @@ impl Databases {
             return Err(unsupported("The databases neo4j and system cannot be dropped or replaced."));
         }
         let kept_until = if destroys { 0 } else { self.kept_until() };
-        // After a refusal another client has dropped it.
+        // A refusal means that another client has dropped it.
         _ = self.change(&|_, _| Step::Drop { id, kept_until }).await.map_err(failure)?;
         self.wait_for(id, wait).await
     }
@@ -347,7 +347,7 @@ impl Databases {
             }
         };
         self.archive_dropped_if_readable(id).await.map_err(failure)?;
-        self.pass_on_roles(id).await.map_err(failure)?;
+        self.inherit_roles(id).await.map_err(failure)?;
         let purge = |_: &MetaState, now: &Directory| {
             Step::Purge(id, now.get(id).map(|it| it.epoch).unwrap_or_default())
         };
@@ -357,7 +357,7 @@ impl Databases {
         }
     }
 
-    /// Drives a database's job. Whatever is left of it, the meta group's leader resumes.
+    /// Drives a database's job. The meta group's leader resumes any unfinished part.
     pub(super) async fn wait_for(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
         let limit = match wait {
             Wait::No => return Ok(()),

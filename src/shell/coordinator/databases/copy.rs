@@ -31,7 +31,7 @@ const CHECKPOINT_SECONDS: u64 = 5;
 /// How long the nodes have to learn of a pause, and how long the switch may take after it.
 const NOTICE_MAX: Duration = Duration::from_millis(500);
 const SWITCH_MAX: Duration = Duration::from_secs(4);
-/// Between two attempts to switch.
+/// The pause between attempts to switch.
 const SWITCH_INTERVAL: Duration = Duration::from_secs(5);
 const SWITCH_ATTEMPTS: u32 = 5;
 const RETRY: Duration = Duration::from_millis(200);
@@ -65,7 +65,7 @@ impl Databases {
         .await
     }
 
-    /// Continues after a pause that has not led to the switch.
+    /// Returns `Continue` after a pause that did not lead to the switch.
     async fn attempt_copy(self: &Arc<Self>, job: CopyJob) -> Result<ControlFlow<()>, ClusterError> {
         let Some(source) = job.source.layout() else { return Ok(ControlFlow::Break(())) };
         let (source, target) = (self.for_peer(source)?, self.for_peer(job.target)?);
@@ -188,14 +188,14 @@ impl Driver<'_> {
     async fn run(&mut self) -> Result<(), ClusterError> {
         let mut step = self.copier.next_step();
         while self.is_wanted() {
-            // A pause must not last, but the switch itself is never given up half-way.
+            // A pause must be short, but the switch itself is never abandoned half-way.
             let paused =
                 self.paused.filter(|_| !matches!(step, Step::Switch(_) | Step::Restart | Step::Cancel(_)));
             let done = match paused.map(|since| SWITCH_MAX.saturating_sub(since.elapsed())) {
-                Some(left) => timeout(left, self.carry_out(&step))
+                Some(left) => timeout(left, self.execute(&step))
                     .await
                     .map_err(|_| ClusterError::Unavailable("the switch took too long".into()))?,
-                None => self.carry_out(&step).await,
+                None => self.execute(&step).await,
             };
             match done? {
                 ControlFlow::Continue(()) => step = self.copier.next_step(),
@@ -212,7 +212,7 @@ impl Driver<'_> {
             && (self.paused.is_some() || self.databases.default.router.routing.leads(GroupId::META))
     }
 
-    async fn carry_out(&mut self, step: &Step) -> Result<ControlFlow<()>, ClusterError> {
+    async fn execute(&mut self, step: &Step) -> Result<ControlFlow<()>, ClusterError> {
         let (databases, source, copy) = (self.databases, &self.source, self.job.target);
         match step {
             Step::Pin => {

@@ -38,7 +38,7 @@ impl Databases {
         &self,
         command: &(dyn Fn(&MetaState, &Directory) -> DatabaseCommand + Sync),
     ) -> Result<Result<(), DatabaseRefusal>, ClusterError> {
-        let _turn = self.changing.lock().await;
+        let _guard = self.changing.lock().await;
         // Each lost round was won by another change, so there is progress.
         loop {
             self.catch_up().await?;
@@ -66,7 +66,7 @@ impl Databases {
         if self.default.router.has_commit_ids() { Box::pin(self.catch_up()).await } else { Ok(()) }
     }
 
-    /// Returns false after a refusal: then another node has taken the step, or has made it obsolete.
+    /// Returns false after a refusal, which means that another node has taken the step or made it obsolete.
     pub(super) async fn propose(&self, command: DatabaseCommand) -> Result<bool, ClusterError> {
         Ok(self.change(&|_, _| command.clone()).await?.is_ok())
     }
@@ -99,7 +99,7 @@ impl Databases {
                         self.directory().get(id).and_then(|database| database.inheritance.clone());
                     if epoch.is_sealed() {
                         manager.seal(epoch, Timestamp::ZERO).await?;
-                        Box::pin(self.pass_on_roles(id)).await?;
+                        Box::pin(self.inherit_roles(id)).await?;
                     } else {
                         if epoch == SealEpoch::default() {
                             Box::pin(manager.take_default_retention()).await?;

@@ -31,7 +31,7 @@ impl TransactionManager {
             .unwrap_or_else(|| Arc::clone(self))
     }
 
-    /// The same after the end of a pause.
+    /// Like `current`, but waits for a pause to end.
     pub async fn serving(self: &Arc<Self>) -> Arc<Self> {
         let mut manager = self.current();
         while !manager.layout().is_serving() {

@@ -30,7 +30,7 @@ impl Databases {
             DatabaseInfo {
                 name: directory.name(id).to_owned(),
                 id: Some(id.0),
-                // The name does not go out of service while it passes on.
+                // The name stays in service while it passes to the successor.
                 status: match directory.successor(id) {
                     Some((_, replacement)) if replacement.is_committed => "starting",
                     _ => status_text(database),

@@ -62,7 +62,7 @@ use crate::{
 
 #[derive(Debug)]
 pub struct Databases {
-    /// That of the genesis layout.
+    /// The manager of the genesis layout.
     pub default: Arc<TransactionManager>,
     others: Mutex<BTreeMap<LayoutId, Arc<TransactionManager>>>,
     resources: NodeResources,
@@ -78,7 +78,7 @@ pub struct Databases {
 }
 
 impl Databases {
-    /// The folder of the data directory that has one for each further layout.
+    /// The subdirectory of the data directory that has a folder for each non-genesis layout.
     pub const FOLDER: &str = "databases";
 
     /// # Errors

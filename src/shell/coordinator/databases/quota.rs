@@ -18,15 +18,15 @@ use super::Databases;
 use crate::{TransactionManager, history::retention::unless_stopped};
 
 const TICK: Duration = Duration::from_secs(2);
-/// A database rests so many times as long as its measurement took.
-const REST_FACTOR: u32 = 20;
+/// The pause between measurements, as a multiple of a measurement's duration.
+const PAUSE_FACTOR: u32 = 20;
 
 /// The last measurement of a database.
 struct Measurement {
     /// The commit index of each partition before it.
     indexes: Vec<u64>,
     bytes: u64,
-    rests_until: Instant,
+    next_due: Instant,
 }
 
 pub(super) async fn run(databases: &Weak<Databases>) -> Option<()> {
@@ -70,7 +70,7 @@ pub(super) async fn run(databases: &Weak<Databases>) -> Option<()> {
 impl TransactionManager {
     async fn measure(self: &Arc<Self>, last: Option<Measurement>) -> Result<Measurement, ClusterError> {
         let (indexes, began, mut bytes) = (self.commit_indexes().await?, Instant::now(), 0);
-        if let Some(last) = last.filter(|last| last.indexes == indexes || began < last.rests_until) {
+        if let Some(last) = last.filter(|last| last.indexes == indexes || began < last.next_due) {
             return Ok(last);
         }
         for partition in self.router.partitions() {
@@ -83,6 +83,6 @@ impl TransactionManager {
                 }
             }
         }
-        Ok(Measurement { indexes, bytes, rests_until: began + began.elapsed() * REST_FACTOR })
+        Ok(Measurement { indexes, bytes, next_due: began + began.elapsed() * PAUSE_FACTOR })
     }
 }

@@ -59,7 +59,7 @@ impl Databases {
             }
             _ => None,
         };
-        // This spares the copy. The check that counts comes when the writes have stopped.
+        // This early check only saves the copy. The authoritative one runs once writes have stopped.
         let source = origin.and_then(|(source, _)| self.get(source.layout()?));
         if let (Some(since), Some(manager), Some(source)) = (guard, self.get(target.home()), source)
             && let Some(why) =
@@ -172,10 +172,10 @@ impl Databases {
     }
 
     /// Gives the roles in a dropped database to its successor, if it has one. The dropped one keeps them for an `UNDROP`.
-    pub(super) async fn pass_on_roles(&self, target: DatabaseId) -> Result<(), ClusterError> {
+    pub(super) async fn inherit_roles(&self, target: DatabaseId) -> Result<(), ClusterError> {
         let registers = &self.default.registers;
         while self.directory().successor(target).is_some() {
-            // In this order: a role that was revoked after the name has passed on must not be granted again.
+            // Read in this order, so that a role revoked after the successor took the name is not granted again.
             let read = registers.latest_registers().await?;
             self.catch_up().await?;
             let Some((successor, _)) = self.directory().successor(target).filter(|(_, it)| it.is_committed)

@@ -18,9 +18,9 @@ use super::Databases;
 use crate::{history::retention::unless_stopped, supervision::activity::Abort};
 
 const TICK: Duration = Duration::from_secs(2);
-/// A database hibernates after so many ticks without a use, or up to twice as many.
+/// A database hibernates after this many ticks without use, or up to twice as many.
 const IDLE_TICKS: u32 = 15;
-/// How often one with a retention period wakes to collect its history.
+/// How often a database with a retention period wakes to collect its history.
 const RETENTION_TICKS: u32 = 1800;
 /// How often the cluster's uptime is recorded while a dropped database waits. A restart prolongs the wait by at most this.
 const UPTIME_INTERVAL: Duration = Duration::from_mins(1);
@@ -87,7 +87,7 @@ impl Databases {
         Some(Duration::from_micros(first.saturating_sub(uptime)))
     }
 
-    /// The meta group's leader takes up a copy or a replacement at once, and any other job when it sees that at two ticks in a row.
+    /// The meta group's leader resumes a copy or a replacement at once, and any other job once it has seen it at two consecutive ticks.
     fn resume_jobs(self: &Arc<Self>, is_tick: bool) {
         let (directory, now) = (self.directory(), self.now());
         let mut jobs = self.jobs.lock().expect("no holder of this lock panics");

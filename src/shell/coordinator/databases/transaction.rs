@@ -52,7 +52,7 @@ struct PendingCommand {
 /// What a command does to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// Also by `UNDROP`.
+    /// `UNDROP` counts as a creation too.
     Create,
     Drop,
     Replace,
@@ -180,7 +180,7 @@ impl Databases {
         self.default.defer_user_change(login, &mut draft.users, change).await
     }
 
-    /// The same for a command about databases.
+    /// Like `defer_user_command`, for a command about databases.
     pub(crate) async fn defer_command(
         &self,
         login: &Login,
@@ -219,19 +219,19 @@ impl Databases {
 
     async fn commit_or_undo(self: &Arc<Self>, login: &Login, draft: Administration) -> Result<(), Failure> {
         let (Administration { users, commands, .. }, mut done) = (draft, Vec::new());
-        let Err(error) = self.carry_out(login, &commands, users, &mut done).await else { return Ok(()) };
+        let Err(error) = self.run_commands(login, &commands, users, &mut done).await else { return Ok(()) };
         while error.code != UNKNOWN_OUTCOME
             && let Some((pending, former)) = done.last()
             && self.undo(login, pending, *former).await
         {
             done.pop();
         }
-        let staying =
+        let remaining =
             done.iter().map(|(it, _)| format!("the database {} was {}", it.name, it.action.participle()));
-        Err(partly_committed(error, &Vec::from_iter(staying), "SHOW DATABASES and SHOW USERS"))
+        Err(partly_committed(error, &Vec::from_iter(remaining), "SHOW DATABASES and SHOW USERS"))
     }
 
-    async fn carry_out<'a>(
+    async fn run_commands<'a>(
         self: &Arc<Self>,
         login: &Login,
         commands: &'a [PendingCommand],
@@ -239,11 +239,11 @@ impl Databases {
         done: &mut Vec<Done<'a>>,
     ) -> Result<(), Failure> {
         if !commands.is_empty() && !users.is_empty() {
-            // What can fail without an undo does so first.
+            // Run the checks that need no undo first.
             self.default.refresh_registers().await.map_err(failure)?;
             users.apply(&*self.resources.users.accounts().map_err(failure)?).map_err(failure)?;
         }
-        for (place, pending) in commands.iter().enumerate() {
+        for (position, pending) in commands.iter().enumerate() {
             self.catch_up().await.map_err(failure)?;
             let (mut command, former) = (pending.command.clone(), holder(&self.directory(), &pending.name));
             let is_conditional = match &mut command {
@@ -267,7 +267,7 @@ impl Databases {
                 ran => ran?,
             }
             done.extend(pending.is_change.then_some((pending, former)));
-            users.resolve(placeholder(place), holder(&self.directory(), &pending.name));
+            users.resolve(placeholder(position), holder(&self.directory(), &pending.name));
         }
         if users.is_empty() {
             Ok(())
@@ -276,7 +276,7 @@ impl Databases {
         }
     }
 
-    /// Returns whether that has succeeded.
+    /// Undoes a command, and returns whether that succeeded.
     async fn undo(
         self: &Arc<Self>,
         login: &Login,

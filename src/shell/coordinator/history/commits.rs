@@ -17,10 +17,10 @@ use crate::{TransactionManager, supervision::activity::Activity};
 const TIMESTAMP_WORK_MAX: usize = 10_000;
 /// The changes after which a page ends.
 const PAGE_WORK_MAX: usize = 2 * TIMESTAMP_WORK_MAX;
-/// A large change counts as one more for each so many bytes.
+/// A large change costs one more unit of work for each this many bytes.
 const BYTES_PER_WORK: usize = 4096;
 /// The commits that are listed at one timestamp.
-const SHARERS_MAX: usize = 100;
+const COMMITS_PER_TIMESTAMP_MAX: usize = 100;
 /// The first window of a backward search, in microseconds, and the factor by which the next one grows.
 const FIRST_WINDOW: u64 = 1_000_000;
 const WINDOW_GROWTH: u64 = 16;
@@ -87,7 +87,7 @@ impl CommitGroup {
         let ChangeEvent { entity, change, .. } = event;
         let id = change.commit();
         self.is_cut |= self.work >= TIMESTAMP_WORK_MAX
-            || self.commits.len() == SHARERS_MAX && !self.commits.contains_key(&id);
+            || self.commits.len() == COMMITS_PER_TIMESTAMP_MAX && !self.commits.contains_key(&id);
         if self.is_cut {
             return;
         }
@@ -168,7 +168,7 @@ impl TransactionManager {
         limit: usize,
     ) -> Result<(Vec<CommitGroup>, bool), ClusterError> {
         let (mut groups, mut end, mut window) = (Vec::new(), range.end, FIRST_WINDOW);
-        // From here on there is more than a page.
+        // A timestamp from which on the range has more than a page.
         let mut crowded = None::<Timestamp>;
         while end > range.start && !is_full(&groups, limit) {
             let start = match crowded.filter(|low| *low < end) {

@@ -21,9 +21,9 @@ use crate::{Transaction, TransactionManager, supervision::activity::Activity};
 
 const ARCHIVE: &str = "the archive";
 
-/// How far an erasure has come.
+/// The progress of an erasure in other databases, in files and in the archive.
 #[derive(Debug, Default)]
-pub(super) struct Reach {
+pub(super) struct ErasureOutcome {
     /// The nodes whose files may still have the data, and [`ARCHIVE`] if a restore may still return it.
     pub(super) pending: Vec<String>,
     /// The other databases in which something was erased.
@@ -43,15 +43,15 @@ fn label(directory: &Directory, id: DatabaseId) -> String {
 }
 
 impl TransactionManager {
-    /// Follows the erasure in this database. Returns when the nodes have rewritten their files, or the erasure's wait is over.
-    pub(super) async fn erase_derived(self: &Arc<Self>, erasure: &Erasure) -> Result<Reach, ClusterError> {
+    /// Repeats this database's erasure in derived ones. Returns when the nodes have rewritten their files, or the erasure's wait is over.
+    pub(super) async fn erase_derived(self: &Arc<Self>, erasure: &Erasure) -> Result<ErasureOutcome, ClusterError> {
         let (databases, id, began) = (self.databases()?, self.database().id, Instant::now());
         let mut changes = self.router.handle.shared.directory.subscribe();
-        let (mut reach, mut visited, mut erased) = (Reach::default(), BTreeSet::new(), vec![self.home()]);
-        // A key means the node that has it here. Only if there is none is it looked up again.
-        let requests = Vec::from_iter(erasure.calls.iter().map(|(request, survey)| Request {
+        let (mut outcome, mut visited, mut erased) = (ErasureOutcome::default(), BTreeSet::new(), vec![self.home()]);
+        // A key resolves to the node that has it in this database. Only an unknown key is looked up again.
+        let requests = Vec::from_iter(erasure.calls.iter().map(|(request, resolved)| Request {
             targets:
-                survey.entities.iter().copied().map(Target::Identity).chain(survey.unknown.clone()).collect(),
+                resolved.entities.iter().copied().map(Target::Identity).chain(resolved.unknown.clone()).collect(),
             ..*request
         }));
         let kept = Vec::from_iter(erasure.entities(true));
@@ -76,31 +76,31 @@ impl TransactionManager {
             };
             let is_reachable = !database.is_incomplete() && self.can_read(database);
             let Some(manager) = databases.get(next.home()).filter(|_| is_reachable) else {
-                reach.held_by.push(label(&directory, next));
+                outcome.held_by.push(label(&directory, next));
                 continue;
             };
-            // A predecessor may have been imported apart, so that its node with a key has another identity.
+            // A predecessor may have been imported separately, so its node with the same key may have another identity.
             let is_predecessor = database.kept_until.is_some() && database.name == directory.name(id);
             let mut own = requests.clone();
             own.extend(erasure.calls.keys().filter(|_| is_predecessor).cloned());
             let repeating = async {
-                let has_erased = manager.repeat_erasure(&own, &mut reach.found).await?;
+                let has_erased = manager.repeat_erasure(&own, &mut outcome.found).await?;
                 Ok::<_, ClusterError>((has_erased, manager.keeps_other_versions(self, &kept).await?))
             };
             let repeated = repeating.await;
             if matches!(repeated, Ok((_, true))) {
-                reach.held_by.push(label(&directory, next));
+                outcome.held_by.push(label(&directory, next));
             }
             match repeated.map(|(has_erased, _)| has_erased) {
                 Ok(false) => {}
                 Ok(true) => {
-                    reach.erased_in.push(label(&directory, next));
+                    outcome.erased_in.push(label(&directory, next));
                     erased.push(manager);
                 }
                 Err(_) if databases.directory().is_purged(next) => {}
                 // Several of its nodes have a key.
                 Err(error) if error.code() == ErrorCode::Statement => {
-                    reach.held_by.push(label(&directory, next));
+                    outcome.held_by.push(label(&directory, next));
                 }
                 Err(error) => return Err(error),
             }
@@ -119,7 +119,7 @@ impl TransactionManager {
             // A relative that does not answer must not fail an erasure that is complete.
             if !matches!(manager.as_ref(), Some(manager) if matches!(manager.holds_any(&entities).await, Ok(false)))
             {
-                reach.held_by.push(label(&directory, relative));
+                outcome.held_by.push(label(&directory, relative));
             }
         }
         let left = erasure.wait.saturating_sub(began.elapsed());
@@ -128,9 +128,9 @@ impl TransactionManager {
         let archiving =
             join_all(Vec::from_iter(erased.iter().map(|home| databases.archive_erasures(home, left))));
         let (pending, archived) = join(scrubbing, archiving).await;
-        reach.pending.extend(pending?.into_iter().flatten().collect::<BTreeSet<_>>());
-        reach.pending.extend(archived.contains(&false).then(|| ARCHIVE.to_owned()));
-        Ok(reach)
+        outcome.pending.extend(pending?.into_iter().flatten().collect::<BTreeSet<_>>());
+        outcome.pending.extend(archived.contains(&false).then(|| ARCHIVE.to_owned()));
+        Ok(outcome)
     }
 
     /// Below feature level 11 the seal of a drop refuses erasures too.
@@ -154,17 +154,17 @@ impl TransactionManager {
     ) -> Result<bool, ClusterError> {
         let (activity, mut erasure) = (&self.erasing_activity(), Erasure::new(self.request_memory()));
         for request in requests {
-            let surveying = |manager: Arc<Self>| async move {
-                manager.fresh_reader(activity).await?.survey(request).await
+            let resolving = |manager: Arc<Self>| async move {
+                manager.fresh_reader(activity).await?.resolve_targets(request).await
             };
-            let survey = self.across_layouts(surveying).await?;
-            found.extend(request.targets.difference(&survey.unknown).cloned());
-            erasure.calls.insert(request.clone(), survey);
+            let resolved = self.across_layouts(resolving).await?;
+            found.extend(request.targets.difference(&resolved.unknown).cloned());
+            erasure.calls.insert(request.clone(), resolved);
         }
         self.drop_named_graphs_with_data().await?;
         // The files and the archive may have an entity that is collected, so this runs in any case.
         self.current().erase(activity, &erasure).await?;
-        Ok(erasure.calls.values().any(|survey| !survey.entities.is_empty()))
+        Ok(erasure.calls.values().any(|resolved| !resolved.entities.is_empty()))
     }
 
     /// Whether the current version of an entity, which an erasure of its history keeps, is not the one in another database. It may

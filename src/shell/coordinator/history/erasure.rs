@@ -31,7 +31,7 @@ use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::Instant;
 
 use super::{
-    derived::Reach,
+    derived::ErasureOutcome,
     feed::{element_id, text},
     point_in_time::{datetime, text_of},
     refusal,
@@ -46,7 +46,7 @@ use crate::{
 const PLACES_PER_ENTRY: usize = 128;
 /// Nodes whose edges are looked up at a time: below feature level 10 each is a request to every partition.
 const NODES_AT_ONCE: usize = 8;
-/// How often a long erasure tells the meta group that it goes on.
+/// How often a long erasure renews its mark in the meta group.
 const RENEWAL: Duration = Duration::from_secs(20);
 /// Entities that a message names.
 const NAMED_IN_MESSAGE: usize = 5;
@@ -81,9 +81,9 @@ pub(super) struct Request {
     pub(super) keeps_current: bool,
 }
 
-/// What a call has found.
+/// The entities that a call's targets resolve to.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct ResolvedTargets {
     pub(super) entities: BTreeSet<Identity>,
     nodes: usize,
     edges: usize,
@@ -95,7 +95,7 @@ pub(super) struct Survey {
 #[derive(Debug)]
 pub(crate) struct Erasure {
     stage: Stage,
-    pub(super) calls: BTreeMap<Request, Survey>,
+    pub(super) calls: BTreeMap<Request, ResolvedTargets>,
     pub(super) wait: Duration,
     memory: Reservation,
 }
@@ -104,7 +104,7 @@ pub(crate) struct Erasure {
 enum Stage {
     Rehearsal,
     Due,
-    Done(Reach),
+    Done(ErasureOutcome),
 }
 
 impl Erasure {
@@ -114,7 +114,7 @@ impl Erasure {
 
     pub(super) fn entities(&self, keeps_current: bool) -> BTreeSet<Identity> {
         let calls = self.calls.iter().filter(|(request, _)| request.keeps_current == keeps_current);
-        calls.flat_map(|(_, survey)| &survey.entities).copied().collect()
+        calls.flat_map(|(_, resolved)| &resolved.entities).copied().collect()
     }
 }
 
@@ -128,12 +128,12 @@ impl TransactionManager {
     pub(crate) async fn run_erasing(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        terms: BeginOptions,
+        options: BeginOptions,
         statement: &Statement,
         parameters: Map,
     ) -> Result<Buffer, Error> {
         activity.checkpoint(Step::Irreversible)?;
-        let (mut transaction, context) = (self.begin_on(activity, terms, None).await?, context(activity)?);
+        let (mut transaction, context) = (self.begin_on(activity, options, None).await?, context(activity)?);
         transaction.core.set_autocommit(true);
         transaction.core.only_reads();
         transaction.begin_statement(statement).await?;
@@ -196,7 +196,7 @@ impl TransactionManager {
             return Ok(());
         }
         // The archive may still have those too.
-        let unknown = erasure.calls.values().flat_map(|survey| &survey.unknown);
+        let unknown = erasure.calls.values().flat_map(|resolved| &resolved.unknown);
         for entities in Vec::from_iter(unknown.filter_map(Target::identity)).chunks(bound!(NAMED_MAX)) {
             self.with_erasure_logged(entities.to_vec(), Box::pin(async { Ok(()) })).await?;
         }
@@ -210,7 +210,8 @@ impl TransactionManager {
             .await
     }
 
-    /// Has the files rewritten even if this node dies. Returns the mark that replaces the earlier ones.
+    /// Records an erasure in progress, so that the files are rewritten even if this node dies. Returns the mark that replaces the earlier
+    /// ones.
     async fn mark_erasing(&self, earlier: &[Timestamp]) -> Result<Timestamp, ClusterError> {
         let mark = self.timestamps.allocate_commit_timestamp(self.router.deadline()).await?;
         let marking = self.change_retention(|retention, _| {
@@ -238,7 +239,7 @@ impl TransactionManager {
         .await
     }
 
-    /// A node goes after its edges, so that whoever retries after a failure still finds it.
+    /// Erases a node after its edges, so that a retry after a failure still finds it.
     async fn erase_stored(
         self: &Arc<Self>,
         mut reader: Transaction,
@@ -339,14 +340,14 @@ impl Transaction {
         }
         let mut erasure = self.effects().erasure.take().ok_or_else(outside)?;
         let manager = Arc::clone(&self.manager);
-        let survey = match (erasure.calls.remove(&request), &erasure.stage) {
-            (Some(survey), _) => survey,
+        let resolved = match (erasure.calls.remove(&request), &erasure.stage) {
+            (Some(resolved), _) => resolved,
             (None, Stage::Rehearsal) => {
                 erasure.memory.add(ENTITY_BYTES * (1 + request.targets.len())).map_err(cluster_error)?;
                 let (activity, request) = (&self.activity, &request);
                 manager
                     .across_layouts(|manager| async move {
-                        manager.fresh_reader(activity).await?.survey(request).await
+                        manager.fresh_reader(activity).await?.resolve_targets(request).await
                     })
                     .await?
             }
@@ -354,12 +355,12 @@ impl Transaction {
                 return Err(refusal("the arguments of db.erase have changed while its statement ran"));
             }
         };
-        let ([nodes, edges], mut unknown) = ([survey.nodes, survey.edges], survey.unknown.clone());
+        let ([nodes, edges], mut unknown) = ([resolved.nodes, resolved.edges], resolved.unknown.clone());
         if unknown.iter().any(|target| target.identity().is_none()) && manager.has_erasure_log() {
             let description = "If its node was deleted and has expired, the archive may still have it: erase it by its element id.";
             self.warn("History.Archived", "A key is unknown.", description.to_owned());
         }
-        erasure.calls.insert(request, survey);
+        erasure.calls.insert(request, resolved);
         erasure.wait = erasure.wait.max(wait);
         if matches!(erasure.stage, Stage::Due) || is_unrehearsed {
             let graphs = manager.drop_named_graphs_with_data().await?;
@@ -371,24 +372,24 @@ impl Transaction {
                 self.warn("History.NamedGraphsDropped", "Named graphs are dropped.", description);
             }
             manager.erase(&self.activity, &erasure).await?;
-            let mut reach = Box::pin(manager.erase_derived(&erasure)).await?;
-            if !reach.erased_in.is_empty() {
+            let mut outcome = Box::pin(manager.erase_derived(&erasure)).await?;
+            if !outcome.erased_in.is_empty() {
                 let description =
-                    format!("The entities were erased there too: {}.", reach.erased_in.join(", "));
+                    format!("The entities were erased there too: {}.", outcome.erased_in.join(", "));
                 self.warn("History.Branched", "The database has branches or predecessors.", description);
             }
-            if !reach.held_by.is_empty() {
+            if !outcome.held_by.is_empty() {
                 let description = format!(
                     "These databases are a source or sibling, are still being copied, or have another current version: {}. \
                      Erase the entity there too, or purge a database that is dropped.",
-                    reach.held_by.join(", ")
+                    outcome.held_by.join(", ")
                 );
                 self.warn("History.StillHeld", "Related databases still have an entity.", description);
             }
             if let Some(period) = manager.databases()?.archive_period() {
                 let until = period.map(|period| clock::time_of_day().saturating_add(period).as_micros());
-                reach.archived_until = until.and_then(|micros| micros.try_into().ok());
-                let description = reach.archived_until.map_or_else(
+                outcome.archived_until = until.and_then(|micros| micros.try_into().ok());
+                let description = outcome.archived_until.map_or_else(
                     || "They stay there, because nothing expires without --archive-keep.".to_owned(),
                     |micros| {
                         format!("They expire there by {}, if the cluster runs until then.", text_of(micros))
@@ -400,34 +401,34 @@ impl Transaction {
                     description,
                 );
             }
-            erasure.stage = Stage::Done(reach);
+            erasure.stage = Stage::Done(outcome);
         }
-        let nothing = Reach::default();
-        let reach = if let Stage::Done(reach) = &erasure.stage { reach } else { &nothing };
-        unknown.retain(|target| !reach.found.contains(target));
+        let nothing = ErasureOutcome::default();
+        let outcome = if let Stage::Done(outcome) = &erasure.stage { outcome } else { &nothing };
+        unknown.retain(|target| !outcome.found.contains(target));
         let count = |count: usize| Value::Integer(i64::try_from(count).unwrap_or(i64::MAX));
         let list = |names: &[String]| Value::List(Arc::new(names.iter().map(|name| text(name)).collect()));
         let row = vec![
             count(nodes),
             count(edges),
             Value::List(Arc::new(unknown.iter().map(Target::name).collect())),
-            list(&reach.pending),
-            list(&reach.erased_in),
-            list(&reach.held_by),
-            reach.archived_until.map_or(Value::Null, datetime),
+            list(&outcome.pending),
+            list(&outcome.erased_in),
+            list(&outcome.held_by),
+            outcome.archived_until.map_or(Value::Null, datetime),
         ];
         self.effects().erasure = Some(erasure);
         Ok(row)
     }
 
-    pub(super) async fn survey(&mut self, request: &Request) -> Result<Survey, ClusterError> {
-        let (mut survey, mut named, mut edges) = (Survey::default(), BTreeSet::new(), BTreeSet::new());
+    pub(super) async fn resolve_targets(&mut self, request: &Request) -> Result<ResolvedTargets, ClusterError> {
+        let (mut resolved, mut named, mut edges) = (ResolvedTargets::default(), BTreeSet::new(), BTreeSet::new());
         for target in &request.targets {
             match target {
                 Target::Identity(identity) => _ = named.insert(*identity),
                 Target::Key(key) => match self.node_with_key(key).await? {
                     Some(identity) => _ = named.insert(identity),
-                    None => _ = survey.unknown.insert(target.clone()),
+                    None => _ = resolved.unknown.insert(target.clone()),
                 },
             }
         }
@@ -436,12 +437,12 @@ impl Transaction {
             let incident =
                 if request.keeps_current { Vec::new() } else { self.stored_edges_of(&nodes).await? };
             edges.extend(own_edges.iter().chain(&incident).map(|edge| edge.identity));
-            survey.entities.extend(nodes.iter().chain(&own_edges).map(|entity| entity.identity));
-            survey.nodes += nodes.len();
+            resolved.entities.extend(nodes.iter().chain(&own_edges).map(|entity| entity.identity));
+            resolved.nodes += nodes.len();
         }
-        survey.edges = edges.len();
-        survey.unknown.extend(named.difference(&survey.entities).copied().map(Target::Identity));
-        Ok(survey)
+        resolved.edges = edges.len();
+        resolved.unknown.extend(named.difference(&resolved.entities).copied().map(Target::Identity));
+        Ok(resolved)
     }
 
     /// Nodes of different kinds may share a key, so it must name only one.

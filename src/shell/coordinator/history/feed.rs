@@ -36,7 +36,7 @@ pub struct FeedReader {
     reader: Transaction,
     /// For what the feed has read ahead.
     memory: Reservation,
-    /// Behind the last event that was returned.
+    /// The position after the last event that was returned.
     pub position: FeedPosition,
 }
 
@@ -124,7 +124,7 @@ impl FeedReader {
         })
     }
 
-    /// The same with all stored versions, also those of edges that no snapshot has.
+    /// Like `next_page`, but includes the versions of edges that no snapshot has.
     pub(crate) fn next_versions(&mut self) -> BoxFuture<'_, Result<Vec<ChangeEvent>, ClusterError>> {
         Box::pin(async move {
             if !self.position.holds_in(self.reader.manager.layout().id) {

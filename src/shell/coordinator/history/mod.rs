@@ -89,11 +89,11 @@ impl Transaction {
         Ok(found)
     }
 
-    /// Reads about edges, each in the partition of its source. A result's `of` is the position of its edge.
+    /// Reads edges, each in the partition of its source. A result's `of` is the position of its edge.
     async fn read_edges(
         &mut self,
         edges: &[(Identity, Identity)],
-        question: fn(Vec<Identity>) -> ReadOp,
+        op: fn(Vec<Identity>) -> ReadOp,
     ) -> Result<Vec<Found>, ClusterError> {
         let mut by_partition = BTreeMap::<PartitionId, Vec<u32>>::new();
         for (position, (source, _)) in (0..).zip(edges) {
@@ -110,7 +110,7 @@ impl Transaction {
         let read = |(partition, chunk): &(PartitionId, &[u32])| {
             PartitionRead::new(
                 *partition,
-                question(chunk.iter().map(|position| edges[*position as usize].1).collect()),
+                op(chunk.iter().map(|position| edges[*position as usize].1).collect()),
             )
         };
         let mut found = Vec::new();

@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_form_of_a_moment_is_read_and_nonsense_is_refused() {
+    fn every_form_of_a_point_in_time_parses_and_invalid_text_is_refused() {
         let cluster = "0123456789abcdef";
         let parse = |text: &str| PointInTime::parse(&Value::String(text.into()), cluster);
         let own = cursor(FeedPosition::at(Timestamp(7)), cluster);

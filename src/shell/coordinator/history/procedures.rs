@@ -36,7 +36,7 @@ const SECONDS_PER_MONTH: i64 = 2_629_746;
 
 type Rows = Vec<Vec<Value>>;
 
-/// Where `db.history` goes on.
+/// The cursor of `db.history`.
 #[derive(Serialize, Deserialize)]
 struct VersionsResume {
     partition: u32,
@@ -151,11 +151,11 @@ impl Transaction {
             self.core.record(self.manager.router.partitions(), &ReadOp::Edges(vec![identity]));
         }
         let resume = after.and_then(|after| postcard::from_bytes::<VersionsResume>(after).ok());
-        let question = Arc::new(ReadOp::History(HistoryQuery::Versions(identity)));
+        let op = Arc::new(ReadOp::History(HistoryQuery::Versions(identity)));
         let read = |partition| PartitionRead {
             after: resume.as_ref().map(|resume| resume.after.clone()),
             limit: bound!(VERSIONS_PER_PAGE),
-            ..PartitionRead::new(partition, Arc::clone(&question))
+            ..PartitionRead::new(partition, Arc::clone(&op))
         };
         let likeliest = resume.as_ref().map_or_else(
             || self.manager.router.partition_of_node(&Cid::from_digest(identity)),
@@ -272,7 +272,7 @@ impl Transaction {
         if procedure == GraphProcedure::Release {
             return Ok(DeferredChange::Release(name));
         }
-        let lasts = micros(duration(&arguments[1])?);
+        let hold_micros = micros(duration(&arguments[1])?);
         let point =
             (arguments[2] != Value::Null).then(|| manager.point_in_time(&arguments[2])).transpose()?;
         let timestamp = manager
@@ -280,7 +280,7 @@ impl Transaction {
             .await?;
         Ok(DeferredChange::Hold(
             name,
-            Hold { timestamp, expires: Timestamp(manager.router.known().0.saturating_add(lasts)) },
+            Hold { timestamp, expires: Timestamp(manager.router.known().0.saturating_add(hold_micros)) },
         ))
     }
 }

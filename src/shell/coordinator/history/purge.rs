@@ -47,12 +47,12 @@ pub(crate) async fn run(weak: Weak<TransactionManager>) {
 }
 
 impl TransactionManager {
-    /// One pass. `purged` has the timestamp below which each partition is done. Returns whether nothing had to stay.
+    /// Runs one pass. `purged` has the timestamp below which each partition is done. Returns whether every tombstone could be removed.
     async fn purge(
         self: &Arc<Self>,
         purged: &mut BTreeMap<PartitionId, Timestamp>,
     ) -> Result<bool, ClusterError> {
-        // Before the fence's timestamp is issued.
+        // Read these before the fence's timestamp is issued.
         let led = self.router.partitions().filter(|partition| self.router.routing.leads(partition.group()));
         let collected = led.map(|partition| Ok((partition, self.router.reads.oldest_snapshot(partition)?)));
         let (mut is_fenced, mut is_complete) = (false, true);
@@ -95,10 +95,10 @@ impl TransactionManager {
         purge: Purge,
     ) -> Result<bool, ClusterError> {
         let mut reader = self.fresh_reader(&self.internal_activity()).await?;
-        let question = Arc::new(ReadOp::History(purge.query()));
+        let op = Arc::new(ReadOp::History(purge.query()));
         let read = |partition| PartitionRead {
             limit: bound!(EDGES_PER_ENTRY, 2),
-            ..PartitionRead::new(partition, Arc::clone(&question))
+            ..PartitionRead::new(partition, Arc::clone(&op))
         };
         let (mut requests, mut is_done) = (Vec::from_iter(self.router.partitions().map(read)), true);
         while !requests.is_empty() {

@@ -18,7 +18,7 @@ use crate::TransactionManager;
 /// How often a node looks for work, and the longest pause between two rises of the horizon.
 const TICK: Duration = Duration::from_secs(1);
 const ADVANCE_INTERVAL_MAX: Duration = Duration::from_mins(1);
-/// The horizon rises so many times in a retention period.
+/// How many times the horizon rises in one retention period.
 pub(crate) const ADVANCES_PER_PERIOD: u64 = 10;
 
 impl TransactionManager {
@@ -146,7 +146,7 @@ pub(crate) fn unless_stopped<T>(
     manager: &TransactionManager,
     work: impl Future<Output = T>,
 ) -> impl Future<Output = Option<T>> {
-    // In a box: the tasks of idle databases stay small.
+    // Boxed, so that the tasks of idle databases stay small.
     Box::pin(async move {
         tokio::select! {
             biased;

@@ -17,16 +17,16 @@ use crate::{
     supervision::activity::{Abort, Activity},
 };
 
-/// How often the members are asked whether they are done, and how long one is waited for that does not answer.
+/// How often the members are polled, and how long an unresponsive one is waited for.
 const POLL: Duration = Duration::from_millis(100);
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+const UNRESPONSIVE_MAX: Duration = Duration::from_secs(5);
 
 /// Transactions that may still read erased data, each with its version of the projection.
 #[derive(Debug)]
 pub struct ProjectionReaders(Vec<(Weak<Activity>, u64)>);
 
 impl ProjectionReaders {
-    /// Whether all have let go of their versions. With `aborts`, the others are aborted.
+    /// Whether all have released their versions. With `aborts`, the others are aborted.
     pub fn have_ended(&self, aborts: bool) -> bool {
         let mut left = self.0.iter().filter_map(|(activity, version)| {
             activity.upgrade().filter(|activity| {
@@ -52,7 +52,7 @@ impl TransactionManager {
                     Some(_) => heard = Instant::now(),
                     None => {}
                 }
-                if began.elapsed() >= wait || heard.elapsed() >= SILENCE_MAX {
+                if began.elapsed() >= wait || heard.elapsed() >= UNRESPONSIVE_MAX {
                     return Some(member.node.0.clone());
                 }
                 sleep(POLL).await;
@@ -78,7 +78,7 @@ impl TransactionManager {
         if peer == self.router.peer() {
             return Some(self.scrubbed());
         }
-        match calls::send(&self.router, peer, || Call::Scrubbed, SILENCE_MAX).await {
+        match calls::send(&self.router, peer, || Call::Scrubbed, UNRESPONSIVE_MAX).await {
             Ok(Some(Reply::Scrubbed(timestamp))) => Some(timestamp),
             _ => None,
         }

@@ -55,12 +55,12 @@ impl TransactionManager {
         Box::pin(async move {
             let point = PointInTime::Position(FeedPosition::at(snapshot));
             let mut reader = self.begin_past(&self.internal_activity(), point).await?;
-            let question = match kind {
+            let op = match kind {
                 Kind::Node => ReadOp::NodesLike(vec![Filter::default()]),
                 Kind::Edge => ReadOp::EdgesLike(Vec::new()),
             };
             let limit = limit.clamp(1, ANSWER_ENTITIES_MAX as u32);
-            let read = PartitionRead { after, limit, ..PartitionRead::new(partition, question) };
+            let read = PartitionRead { after, limit, ..PartitionRead::new(partition, op) };
             let mut page = reader.core.ask(vec![read]).await?.pop().unwrap_or_default();
             let resume = page.resume.take();
             Ok((
@@ -81,7 +81,7 @@ impl TransactionManager {
 }
 
 impl Transaction {
-    /// Has one statement read the past. [`Self::return_to_present`] ends that.
+    /// Makes one statement read the past, until [`Self::return_to_present`].
     pub(crate) async fn begin_historical_read(&mut self, point: PointInTime) -> Result<(), ClusterError> {
         let mut past = self.manager.begin_past(&self.activity, point).await?;
         past.core.set_autocommit(self.core.is_autocommit());

@@ -86,10 +86,10 @@ impl IntentResolver {
         until: Instant,
     ) -> Result<Option<Record>, ClusterError> {
         let primary = partition_of(holder.primary)?;
-        let looked = Step::LockResolution
+        let response = Step::LockResolution
             .run(holder.primary, self.reads.read_latest(primary, ReadOp::Record(holder.attempt), until))
             .await?;
-        Ok(looked.record)
+        Ok(response.record)
     }
 
     /// Resolves a transaction's intents in a partition as its primary has decided.
@@ -121,7 +121,7 @@ impl IntentResolver {
 
 impl PartitionLogs for IntentResolver {
     async fn propose(&self, partition: PartitionId, entry: &Entry) -> Result<Outcome, ClusterError> {
-        self.proposer.propose_once(partition, entry, self.router.deadline()).await.map_err(of_another)
+        self.proposer.propose_once(partition, entry, self.router.deadline()).await.map_err(without_unknown_outcome)
     }
 
     async fn resolve(&self, partition: PartitionId, entry: &Entry) -> Result<(), ClusterError> {
@@ -129,14 +129,14 @@ impl PartitionLogs for IntentResolver {
             self.cleanup_schedule.on_intent_met();
         }
         match self.propose(partition, entry).await? {
-            Outcome::Unfinished => self.resolve_many(partition, entry).await.map_err(of_another),
+            Outcome::Unfinished => self.resolve_many(partition, entry).await.map_err(without_unknown_outcome),
             _ => Ok(()),
         }
     }
 }
 
 /// An unknown outcome of resolving another transaction must not put the caller's own outcome in doubt.
-fn of_another(error: ClusterError) -> ClusterError {
+fn without_unknown_outcome(error: ClusterError) -> ClusterError {
     match error.code() {
         ErrorCode::UnknownOutcome => ClusterError::new(ErrorCode::Unavailable, error.what()),
         _ => error,

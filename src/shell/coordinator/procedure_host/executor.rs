@@ -39,7 +39,7 @@ pub(super) fn for_activity(activity: &Arc<Activity>, info: Option<JobInfo>) -> A
 
 impl Executor for Supervised {
     fn run(&self, threads: usize, worker: &(dyn Fn() + Sync)) {
-        // Only a job on a thread of its own may wait for others. A failure comes again at the worker's first checkpoint.
+        // Only a job on its own thread may block on others. The worker's first checkpoint repeats any failure.
         if threads > 1 && self.activity.check_before_long_step().is_ok() {
             scheduler::fork_join(threads, worker);
         } else {

@@ -1,4 +1,4 @@
-//! Drops named graphs without their owner's asking: with the owner's account, and for an erasure.
+//! Drops named graphs automatically: when their owner is removed, and for an erasure.
 
 use std::sync::Arc;
 

@@ -36,15 +36,15 @@ use tokio::{
 };
 
 use super::{Demand, fence::StandingFence, retained::Retained};
-use crate::{TransactionManager, read::transport::ADMISSION};
+use crate::{TransactionManager, read::transport::ADMISSION_TIMEOUT};
 
-/// How often the projection follows writes while no statement asks.
+/// How often the projection follows writes while no statement requests it.
 const REFRESH: Duration = Duration::from_secs(1);
 /// The pause after a failed round.
 const RETRY: Duration = Duration::from_millis(100);
 /// The first pause after a build that did not fit. It doubles.
 const REBUILD: Duration = Duration::from_secs(60);
-/// Entities that are applied without going to another thread.
+/// The most entities that are applied inline, without another thread.
 const ENTITIES_IN_PLACE: usize = 128;
 /// Timestamps of open transactions that one round stops at.
 const STOPS_MAX: usize = 4;
@@ -129,7 +129,7 @@ impl Builder {
     /// Does what statements have asked for. Returns a pause, after which to try again.
     async fn serve(&mut self, manager: &Arc<TransactionManager>, timestamp: Timestamp) -> Option<Duration> {
         let (status, began) = (&manager.projection.status, Instant::now());
-        // Nobody has to be woken for this.
+        // Returns false, since no waiter needs this change.
         status.send_if_modified(|status| status.busy_since.replace(began).is_some());
         let interruption = self.catch_up(manager, timestamp).await.err();
         if interruption.is_some() {
@@ -195,7 +195,7 @@ impl Builder {
         });
     }
 
-    /// The readers that wait come first: a fence takes a timestamp and a round of its own.
+    /// Serves waiting readers first, because a fence needs its own timestamp and round.
     async fn catch_up(
         &mut self,
         manager: &Arc<TransactionManager>,
@@ -268,7 +268,7 @@ impl Builder {
         };
         stops.retain(|stop| Some(*stop) > since && *stop < timestamp);
         for stop in stops.into_iter().take(bound!(STOPS_MAX)).chain([timestamp]) {
-            // An admission that a stop's reads make up for does not hold for later timestamps.
+            // An admission that a stop's reads obtain does not hold for later timestamps.
             let mut admitted = admitted.clone();
             self.round(manager, stop, &changed, &mut admitted).await?;
             if since.is_none() && self.latest.is_none() {
@@ -299,7 +299,7 @@ impl Builder {
         }
         self.fenced_at = Some(Instant::now());
         let (fence, voters) = manager.router.handle.fence_request(FenceCommand::Create).await?;
-        let timestamp = manager.timestamps.allocate_timestamp(Instant::now() + ADMISSION).await.ok()?;
+        let timestamp = manager.timestamps.allocate_timestamp(Instant::now() + ADMISSION_TIMEOUT).await.ok()?;
         Some((StandingFence { fence, voters }, timestamp))
     }
 

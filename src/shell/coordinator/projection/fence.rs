@@ -1,5 +1,5 @@
-//! Reads of a quiet graph. While a [`Fence`] stands the projection is current, so a reader asks a majority of the meta group, and
-//! neither the oracle nor the partitions' leaders.
+//! Fast reads of a quiet graph. While a [`Fence`] holds, the projection is current, so a reader checks only a majority of the meta group,
+//! and contacts neither the oracle nor the partitions' leaders.
 
 use std::{
     sync::{
@@ -27,13 +27,13 @@ use super::ProjectionService;
 use crate::{
     backoff,
     calls::{self, Call, Reply},
-    commit::proposal::ANSWER,
+    commit::proposal::RESPONSE_TIMEOUT,
     timestamp::oracle::log_barrier,
 };
 
 /// How long a reader waits for the voters, beside its messages. Then it takes a timestamp.
 const QUORUM_WAIT: Duration = Duration::from_millis(100);
-/// The round trip from which a reader takes a timestamp beside its check of the fence, in case that has fallen.
+/// From this round-trip time on, a reader requests a timestamp in parallel with its fence check, in case the fence was lifted.
 const FAR: Duration = Duration::from_millis(15);
 
 /// A fence that the leaders of all partitions have accepted.
@@ -44,11 +44,11 @@ pub(super) struct StandingFence {
     pub(super) voters: Vec<PeerId>,
 }
 
-/// Where a reader begins that has checked the fence.
+/// The result of a reader's fence check.
 pub(crate) enum FenceCheck {
     /// Nothing was written since this snapshot.
     Holds(Arc<ProjectionSnapshot>),
-    /// A far node has fetched this timestamp beside its check.
+    /// The fence was lifted, and a distant node fetched this timestamp in parallel with its check.
     Lifted(Timestamp),
 }
 
@@ -82,7 +82,7 @@ impl ProjectionService {
         Some(FenceCheck::Holds(snapshot))
     }
 
-    /// Returns whether the fence stood at the call, and how many nodes were asked. One that has fallen is forgotten.
+    /// Returns whether the fence held at the call, and how many nodes were asked. A lifted fence is forgotten.
     async fn check_fence(&self, turn: &AtomicU64) -> (bool, u32) {
         let status = &self.status;
         let (standing, within) = {
@@ -93,16 +93,16 @@ impl ProjectionService {
         let quorum = self.quorum_of(&standing, turn.load(Relaxed));
         let answers = join_all(quorum.iter().map(|peer| self.log_end_at(*peer, within))).await;
         let ends: Vec<_> = answers.iter().flatten().flatten().copied().collect();
-        let stands = standing.fence.stands(&ends);
+        let holds = standing.fence.stands(&ends);
         let has_later_entry = ends.iter().any(|end| end.last > standing.fence.index());
-        if !stands && (has_later_entry || answers.iter().all(Result::is_ok)) {
-            // Nobody has to be woken for this.
+        if !holds && (has_later_entry || answers.iter().all(Result::is_ok)) {
+            // No waiter needs this change.
             status.send_if_modified(|status| {
                 status.fence.take_if(|known| Arc::ptr_eq(known, &standing));
                 false
             });
         }
-        (stands, quorum.iter().filter(|peer| **peer != self.router.peer()).count() as u32)
+        (holds, quorum.iter().filter(|peer| **peer != self.router.peer()).count() as u32)
     }
 
     /// The voters to ask: healthy ones, in this node's zone first. A voter begins with itself and goes on in order, and other
@@ -142,9 +142,9 @@ impl ProjectionService {
 
     async fn request_barrier(&self, fence: Index, attempt: u32) -> Option<Index> {
         match self.router.route(GroupId::META, attempt) {
-            Route::Here => tokio::time::timeout(ANSWER, self.serve_barrier(fence)).await.ok()?,
+            Route::Here => tokio::time::timeout(RESPONSE_TIMEOUT, self.serve_barrier(fence)).await.ok()?,
             Route::Peer(peer) => {
-                let calling = calls::send(&self.router, peer, || Call::Barrier(fence), ANSWER);
+                let calling = calls::send(&self.router, peer, || Call::Barrier(fence), RESPONSE_TIMEOUT);
                 match self.router.unless_silent(peer, calling).await {
                     Ok(Some(Reply::Barrier(index))) => index,
                     _ => None,

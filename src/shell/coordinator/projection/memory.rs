@@ -75,7 +75,7 @@ impl ProjectionService {
         fair_level(bytes_max, active.map(|(_, usage)| usage.bytes()).chain([usize::MAX]).collect())
     }
 
-    /// After a complete round: has the active databases shrink that hold more than their shares.
+    /// After a complete round, makes the active databases that exceed their shares shrink.
     pub(super) fn claim_share(&self) {
         let (ledger, bytes_max) = (self.memory.ledger(), self.memory.bytes_max);
         if ledger.total.bytes() <= bytes_max {
@@ -98,7 +98,7 @@ impl ProjectionService {
     pub(crate) fn room(&self) -> usize {
         let (ledger, bytes_max) = (self.memory.ledger(), self.memory.bytes_max);
         let own = self.usage(&ledger).bytes();
-        // Looking at all databases is worth it only where memory is short.
+        // Scanning all databases is worthwhile only if memory is short.
         let idle = if ledger.total.bytes() > bytes_max / 2 { self.idle_others(&ledger) } else { Vec::new() };
         bytes_max
             .saturating_sub(ledger.total.bytes() - own - idle.iter().map(|(_, bytes)| bytes).sum::<usize>())

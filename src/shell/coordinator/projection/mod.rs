@@ -9,7 +9,7 @@
 //! | `retained` | bounds the memory that old snapshots keep alive |
 //! | `warm_up` | rebuilds it after a restart |
 //!
-//! The store stays the truth. Whoever gets no projection reads the store, with the same results.
+//! The store remains the source of truth. A statement that gets no projection reads the store, with the same results.
 
 mod builder;
 mod fence;
@@ -54,10 +54,10 @@ const LONG_WAIT: Duration = Duration::from_secs(10);
 const CLOSED_WAIT: Duration = Duration::from_millis(500);
 /// How long after its last reader the projection stops following writes.
 const IDLE_AFTER: Duration = Duration::from_secs(300);
-/// Writes from which on a commit waits for the projection, and how long at most.
+/// The number of writes from which a commit waits for the projection, and the longest such wait.
 const LARGE_COMMIT_WRITES: usize = 2048;
 const BACKPRESSURE: Duration = Duration::from_secs(1);
-/// Indexes that are wanted and not built yet, at most.
+/// The maximum number of requested indexes that are not built yet.
 const WANTED_INDEXES_MAX: usize = 64;
 
 /// The statements' side of the projection.
@@ -84,7 +84,7 @@ pub(crate) struct ProjectionService {
 #[derive(Debug, Default)]
 struct Status {
     snapshot: Option<Arc<ProjectionSnapshot>>,
-    /// When the work began that the builder is busy with.
+    /// When the builder began its current work.
     busy_since: Option<Instant>,
     /// The timestamp of the current round, if that is closed and so needs no leader.
     closed_round: Option<Timestamp>,
@@ -96,7 +96,7 @@ struct Status {
     is_too_large: bool,
     /// Why the policy allows no projection.
     veto: Option<NoProjection>,
-    /// While it stands, `snapshot` is the latest state.
+    /// While it holds, `snapshot` is the latest state.
     fence: Option<Arc<StandingFence>>,
 }
 
@@ -109,12 +109,12 @@ struct Demand {
 }
 
 impl Demand {
-    /// Whether the projection follows writes while no statement asks.
+    /// Whether a reader was recent enough for the projection to follow writes in the background.
     fn is_recent(&self) -> bool {
         self.last_reader.is_some_and(|last| last.elapsed() < IDLE_AFTER)
     }
 
-    /// Returns whether the builder has to hear of it.
+    /// Raises the requested timestamp. Returns whether the builder must be woken.
     fn raise(&mut self, timestamp: Timestamp) -> bool {
         let is_later = timestamp > self.timestamp;
         self.timestamp = self.timestamp.max(timestamp);
@@ -231,7 +231,7 @@ impl ProjectionService {
         }
     }
 
-    /// Has the projection built, and follow writes in the background.
+    /// Requests that the projection be built, and follow writes in the background.
     pub(super) fn keep_following(&self, timestamp: Timestamp) {
         let is_absent = {
             let status = self.status.borrow();
@@ -273,8 +273,8 @@ impl ProjectionService {
         self.budget.projection_bytes > 0 && self.status.borrow().veto.is_none()
     }
 
-    /// Backpressure: a large commit waits a little for a projection that is in use. Else the next readers would, or would read
-    /// the store.
+    /// Backpressure: a large commit waits briefly for a projection that is in use. Otherwise the next readers would wait, or read the
+    /// store.
     pub(crate) async fn await_catch_up(&self, writes: usize) {
         let Self { status, demand, .. } = self;
         let is_needed = writes >= bound!(LARGE_COMMIT_WRITES, 8) && status.borrow().snapshot.is_some();
@@ -299,7 +299,7 @@ impl ProjectionService {
 }
 
 impl Transaction {
-    /// Has the builder keep the snapshot of an explicit transaction, should it pass that timestamp before a statement asks.
+    /// Makes the builder keep the snapshot of an explicit transaction, in case it passes that timestamp before a statement needs it.
     pub(crate) fn expect_statements(&mut self) {
         if self.manager.projection.is_allowed()
             && let Some(pin) = self.core.expect_projection()

@@ -17,12 +17,12 @@ use super::ProjectionService;
 
 /// Versions a second, in the whole cluster, above which `auto` gives the projection up.
 const WRITE_RATE_MAX: u64 = 20_000;
-/// The write rate is averaged over so many samples, one a second.
+/// The write rate is averaged over this many samples, one a second.
 const WINDOW_SAMPLES: u32 = 10;
 /// Windows in a row above the limit that suspend the projection, and below half of it that resume it.
 const BUSY_WINDOWS: u32 = 3;
 const QUIET_WINDOWS: u32 = 6;
-/// Each suspension doubles the quiet windows, at most so often.
+/// Each suspension doubles the quiet windows, at most this many times.
 const DOUBLINGS_MAX: u32 = 6;
 /// Windows without a suspension after which earlier ones are forgotten: an hour.
 const FORGIVING_WINDOWS: u32 = 360;
@@ -31,7 +31,7 @@ const FORGIVING_WINDOWS: u32 = 360;
 #[derive(Debug, Default)]
 struct Governor {
     is_suspended: bool,
-    /// Windows in a row that speak for a change.
+    /// Consecutive windows that favour a change.
     streak: u32,
     suspensions: u32,
     windows_since_suspension: u32,
@@ -66,7 +66,7 @@ pub(super) async fn run(service: Weak<ProjectionService>) {
         if sample % u64::from(bound!(WINDOW_SAMPLES)) == 0 {
             let written = service.router.reads.versions_written();
             let (began, before) = std::mem::replace(&mut window, (Instant::now(), written));
-            // Entities are spread by their hashes, so the replicas here stand for all.
+            // Entities are spread by their hashes, so the local replicas are a representative sample.
             governor.on_window((written - before) * all / held.max(1) / began.elapsed().as_secs().max(1));
         }
         let veto = match service.budget.full_copy {

@@ -7,7 +7,7 @@ use kotoba_query::{Projection, Share};
 
 use crate::{TransactionManager, supervision::activity::Abort};
 
-/// About the pages that one changed entity copies.
+/// The approximate size of the pages that one changed entity copies.
 const CHANGE_BYTES: usize = 16 << 10;
 
 /// The published projections that are still in use, oldest first.
@@ -27,7 +27,7 @@ struct Version {
 }
 
 impl Retained {
-    /// A new projection is published, so many changes after the last one.
+    /// Records a published projection, with the number of changes since the previous one.
     pub(super) fn add(&mut self, snapshot: &ProjectionSnapshot, changes: u64) {
         let projection = Arc::downgrade(&snapshot.projection);
         self.versions.push(Version { number: snapshot.version, projection, bytes: snapshot.bytes, changes });

@@ -25,7 +25,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 /// How long a node's notice that it warms up holds.
 const LEASE: Duration = Duration::from_secs(1);
-/// A database whose build has failed for so long is left cold, and so are all after the second limit.
+/// A database whose build has failed for this long is left cold. After the second limit all remaining ones are.
 const FAILING_MAX: Duration = Duration::from_secs(15);
 const WARM_UP_MAX: Duration = Duration::from_mins(10);
 

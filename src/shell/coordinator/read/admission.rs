@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::{
     calls::{self, Call, Reply},
-    read::transport::{ADMISSION, ReadService},
+    read::transport::{ADMISSION_TIMEOUT, ReadService},
     step,
 };
 
@@ -65,7 +65,7 @@ impl ReadService {
             if peer == self.router.peer() {
                 return self.serve_admission(request).await;
             }
-            let calling = calls::send(&self.router, peer, || Call::Admission(request), 2 * ADMISSION);
+            let calling = calls::send(&self.router, peer, || Call::Admission(request), 2 * ADMISSION_TIMEOUT);
             match self.router.unless_silent(peer, calling).await {
                 Ok(Some(Reply::Admission(positions))) => positions,
                 failed => {
@@ -108,7 +108,7 @@ impl ReadService {
 
     pub(crate) async fn serve_admission(&self, request: AdmissionRequest) -> Vec<Option<Position>> {
         let AdmissionRequest { timestamp, since, window, fence, partitions } = request;
-        self.window.hear(window);
+        self.window.observe(window);
         let new = |partition| Some((self.router.checked_partition(partition).ok()?, Index::ZERO));
         let Some(partitions) = partitions.into_iter().map(new).collect::<Option<Vec<_>>>() else {
             return Vec::new();
@@ -144,7 +144,7 @@ impl ReadService {
         };
         let positions = move || partitions.into_iter().zip(indexes).map(position).collect();
         // A hung disk must not hold the round up.
-        timeout(ADMISSION, step(&self.scheduler, is_slow, positions))
+        timeout(ADMISSION_TIMEOUT, step(&self.scheduler, is_slow, positions))
             .await
             .ok()
             .and_then(Result::ok)

@@ -15,7 +15,7 @@ use crate::{
     read::transport::ReadService,
 };
 
-/// The first page of one question.
+/// A request for the first page of one operation in many partitions.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct FanOut {
     timestamp: Timestamp,
@@ -102,7 +102,7 @@ impl ReadService {
         memory: &ResponseMemory,
     ) -> Result<Vec<FanOutAnswer>, ClusterError> {
         let FanOut { timestamp, wants_blocks, window, question, limit, ignored, partitions } = request;
-        self.window.hear(window);
+        self.window.observe(window);
         let read = |(partition, admitted)| {
             let ask = PartitionRead::new(self.router.checked_partition(partition)?, Arc::clone(&question));
             Ok(AdmittedRead { ask: PartitionRead { limit, ..ask }, admitted, ignored: ignored.clone() })

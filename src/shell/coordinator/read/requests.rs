@@ -86,15 +86,15 @@ impl ReadService {
     pub(crate) async fn read_latest(
         &self,
         partition: PartitionId,
-        question: ReadOp,
+        op: ReadOp,
         until: Instant,
     ) -> Result<ReadResponse, ClusterError> {
-        let visit = AdmittedRead {
-            ask: PartitionRead::new(partition, question),
+        let read = AdmittedRead {
+            ask: PartitionRead::new(partition, op),
             admitted: Index::ZERO,
             ignored: Vec::new(),
         };
-        let reading = ReadOptions {
+        let options = ReadOptions {
             timestamp: Timestamp::ZERO,
             wants_blocks: true,
             window: None,
@@ -104,8 +104,8 @@ impl ReadService {
         let memory = self.response_memory(usize::MAX);
         let began = Instant::now();
         for attempt in 0.. {
-            match self.read_all(vec![visit.clone()], reading, &memory, attempt).await.pop() {
-                Some(Ok((_, looked))) => return Ok(looked),
+            match self.read_all(vec![read.clone()], options, &memory, attempt).await.pop() {
+                Some(Ok((_, response))) => return Ok(response),
                 Some(Err(error))
                     if !errors::is_transient(&error)
                         || error.code() == kotoba_rpc::error::ErrorCode::Conflict

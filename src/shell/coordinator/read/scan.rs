@@ -69,12 +69,12 @@ impl Transaction {
         }
         let is_remote = !routes.is_empty();
         let (scan, mut memory) = (Scan::new(labels), self.core.page_memory());
-        let there = routes
+        let remote = routes
             .iter()
             .map(|(peer, parts)| manager.apply_at(*peer, timestamp, &scan, parts.clone(), fragment));
         let view = self.core.view();
         let (outcomes, pages) =
-            join(join_all(there), manager.pages(&scan, &own, fragment, view, &mut memory)).await;
+            join(join_all(remote), manager.pages(&scan, &own, fragment, view, &mut memory)).await;
         let (mut pages, mut rows, mut applied) = (pages?, Vec::new(), Vec::new());
         for (parts, outcome) in routes.into_values().zip(outcomes) {
             let parts = parts.into_iter().map(|(part, _)| part);

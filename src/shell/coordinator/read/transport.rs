@@ -48,14 +48,14 @@ use crate::{
 };
 
 /// How long a leader may take to admit a reader. After that it may have been deposed.
-pub(crate) const ADMISSION: Duration = Duration::from_secs(1);
-/// Rows that are read without going to another thread, about.
-const ROWS_IN_PLACE: usize = 128;
-/// Bytes that are read without going to another thread.
+pub(crate) const ADMISSION_TIMEOUT: Duration = Duration::from_secs(1);
+/// The approximate number of rows that are read inline, without another thread.
+const INLINE_ROWS_MAX: usize = 128;
+/// The number of bytes that are read inline.
 const BYTES_IN_PLACE: usize = 1 << 20;
 /// The rows that a short range scan counts for.
 const RANGE_ROWS: usize = 16;
-/// Nodes from which on a small read waits at the batch gate.
+/// A small read of at least this many nodes waits at the batch gate.
 const WIDE_NODES: usize = 4;
 /// Threads that one request keeps busy.
 const THREADS: usize = 4;
@@ -101,23 +101,23 @@ pub(crate) struct Codec {
 }
 
 impl Codec {
-    pub(crate) fn write(&mut self, visit: AdmittedRead, timestamp: Timestamp) -> postcard::Result<Vec<u8>> {
+    pub(crate) fn write(&mut self, admitted_read: AdmittedRead, timestamp: Timestamp) -> postcard::Result<Vec<u8>> {
         let AdmittedRead { ask: PartitionRead { question, after, until, limit, .. }, admitted, ignored } =
-            visit;
+            admitted_read;
         let known = self.last.take().filter(|(last, _)| Arc::ptr_eq(last, &question));
         let bytes = known.map_or_else(|| postcard::to_allocvec(&*question), |(_, bytes)| Ok(bytes))?;
-        let mut look = postcard::to_extend(&(timestamp, admitted), Vec::with_capacity(bytes.len() + 32))?;
-        look.extend_from_slice(&bytes);
+        let mut encoded = postcard::to_extend(&(timestamp, admitted), Vec::with_capacity(bytes.len() + 32))?;
+        encoded.extend_from_slice(&bytes);
         self.last = Some((question, bytes));
-        postcard::to_extend(&(after, until, limit, ignored), look)
+        postcard::to_extend(&(after, until, limit, ignored), encoded)
     }
 
     pub(crate) fn read(
         &mut self,
         partition: PartitionId,
-        look: &[u8],
+        encoded: &[u8],
     ) -> postcard::Result<(Timestamp, AdmittedRead)> {
-        let ((timestamp, admitted), rest) = postcard::take_from_bytes(look)?;
+        let ((timestamp, admitted), rest) = postcard::take_from_bytes(encoded)?;
         let (question, bytes) = match self.last.take().filter(|(_, bytes)| rest.starts_with(bytes)) {
             Some(known) => known,
             None => {
@@ -153,14 +153,14 @@ fn estimated_rows(read: &AdmittedRead) -> usize {
             filters.len() * RANGE_ROWS
         }
         ReadOp::Out(ends) => ends.nodes.len() * RANGE_ROWS * 4,
-        _ => ROWS_IN_PLACE + 1,
+        _ => INLINE_ROWS_MAX + 1,
     }
 }
 
 /// Whether the response is likely to be small: it is the first page of a search by identity, value or endpoint.
 pub(super) fn is_selective(read: &AdmittedRead) -> bool {
     let is_hop = matches!(&*read.ask.question, ReadOp::In(ends) if ends.nodes.len() <= RANGE_ROWS);
-    read.ask.after.is_none() && (is_hop || estimated_rows(read) <= ROWS_IN_PLACE)
+    read.ask.after.is_none() && (is_hop || estimated_rows(read) <= INLINE_ROWS_MAX)
 }
 
 /// Whether most partitions have no results, which their leaders know from memory.
@@ -174,14 +174,14 @@ fn is_pruned(read: &AdmittedRead) -> bool {
 fn serve_read(
     read: AdmittedRead,
     reads: &dyn LocalReads,
-    reading: ReadOptions,
+    options: ReadOptions,
     page_bytes: usize,
     reserve: &dyn Fn(usize) -> Result<(), ClusterError>,
 ) -> Answer {
     let AdmittedRead { ask: PartitionRead { partition, question, after, until, limit }, admitted, ignored } =
         read;
-    let look = ReadRequest {
-        timestamp: reading.timestamp,
+    let request = ReadRequest {
+        timestamp: options.timestamp,
         admitted,
         question: &*question,
         after,
@@ -195,9 +195,9 @@ fn serve_read(
         uncharged.get() < ResponseMemory::QUANTUM
             || reserve(uncharged.take()).map_err(|error| refusal.set(error)).is_ok()
     };
-    let looked =
-        reads.look(partition, &look, Quota { page_bytes, wants_blocks: reading.wants_blocks, reserve })?;
-    refusal.into_inner().map_or(Ok((admitted, looked)), Err)
+    let response =
+        reads.look(partition, &request, Quota { page_bytes, wants_blocks: options.wants_blocks, reserve })?;
+    refusal.into_inner().map_or(Ok((admitted, response)), Err)
 }
 
 /// Admits readers and serves their requests, here or on other nodes. It resolves no lock.
@@ -251,28 +251,28 @@ impl ReadService {
     /// Reads partitions, each at a local replica or at its leader.
     pub(crate) async fn read_all(
         &self,
-        visits: Vec<AdmittedRead>,
-        reading: ReadOptions,
+        batch: Vec<AdmittedRead>,
+        options: ReadOptions,
         memory: &ResponseMemory,
         attempt: u32,
     ) -> Vec<Answer> {
         let mut followers = Vec::new();
-        let route = |(place, visit): (usize, &AdmittedRead)| {
-            let follower = (reading.replicas == Replicas::Any).then(|| self.follower_for(visit)).flatten();
+        let route = |(position, admitted_read): (usize, &AdmittedRead)| {
+            let follower = (options.replicas == Replicas::Any).then(|| self.follower_for(admitted_read)).flatten();
             let Some(follower) = follower else {
-                return self.server_of(visit.ask.partition, visit.admitted, attempt);
+                return self.server_of(admitted_read.ask.partition, admitted_read.admitted, attempt);
             };
-            followers.push((place, visit.ask.partition, follower));
+            followers.push((position, admitted_read.ask.partition, follower));
             Some(self.router.peer())
         };
-        let servers: Vec<_> = visits.iter().enumerate().map(route).collect();
-        let mut answers = self.read_routed(visits, &servers, reading, memory, attempt).await;
-        for (place, partition, replica) in followers {
+        let servers: Vec<_> = batch.iter().enumerate().map(route).collect();
+        let mut answers = self.read_routed(batch, &servers, options, memory, attempt).await;
+        for (position, partition, replica) in followers {
             // The leader may answer where a follower fails, or is replaced by an empty one meanwhile.
             let is_same =
                 self.router.handle.hint(partition.group()).is_some_and(|now| Arc::ptr_eq(&now, &replica));
-            if !is_same || answers[place].as_ref().is_err_and(|error| error.code() != ErrorCode::TooLarge) {
-                answers[place] = Err(ClusterError::NoLeader);
+            if !is_same || answers[position].as_ref().is_err_and(|error| error.code() != ErrorCode::TooLarge) {
+                answers[position] = Err(ClusterError::NoLeader);
             }
         }
         answers
@@ -280,32 +280,32 @@ impl ReadService {
 
     async fn read_routed(
         &self,
-        visits: Vec<AdmittedRead>,
+        batch: Vec<AdmittedRead>,
         leaders: &[Option<PeerId>],
-        reading: ReadOptions,
+        options: ReadOptions,
         memory: &ResponseMemory,
         attempt: u32,
     ) -> Vec<Answer> {
         if leaders.iter().all(|leader| *leader == Some(self.router.peer())) {
-            return self.read_here(visits, reading, memory).await;
+            return self.read_here(batch, options, memory).await;
         }
         let mut routes: BTreeMap<PeerId, Vec<AdmittedRead>> = BTreeMap::new();
-        for (visit, leader) in visits.into_iter().zip(leaders) {
+        for (admitted_read, leader) in batch.into_iter().zip(leaders) {
             if let Some(leader) = leader {
-                routes.entry(*leader).or_default().push(visit);
+                routes.entry(*leader).or_default().push(admitted_read);
             }
         }
         let is_wide = routes.len() >= bound!(WIDE_NODES, 2) && routes.values().flatten().all(is_selective);
         let _permit = if is_wide && attempt == 0 { Some(self.batch_gate.enter().await) } else { None };
-        let asking = routes.into_iter().map(|(peer, visits)| async move {
+        let asking = routes.into_iter().map(|(peer, batch)| async move {
             let answers = match peer == self.router.peer() {
-                true => self.read_here(visits, reading, memory).await,
+                true => self.read_here(batch, options, memory).await,
                 false => {
-                    let groups: Vec<_> = visits
+                    let groups: Vec<_> = batch
                         .iter()
-                        .map(|visit| (visit.admitted != CLOSED).then(|| visit.ask.partition.group()))
+                        .map(|admitted_read| (admitted_read.admitted != CLOSED).then(|| admitted_read.ask.partition.group()))
                         .collect();
-                    let answers = self.read_at(peer, visits, reading, memory).await;
+                    let answers = self.read_at(peer, batch, options, memory).await;
                     // Without this, every statement would search anew for the leaders that have moved.
                     for (group, answer) in groups.into_iter().zip(&answers) {
                         let Some(group) = group else { continue };
@@ -333,13 +333,13 @@ impl ReadService {
         partitions: &[(PartitionId, Index)],
         ReadOptions { timestamp, window, replicas, reads_dropped, .. }: ReadOptions,
     ) -> Vec<Result<Index, ClusterError>> {
-        let (handle, until) = (&self.router.handle, Instant::now() + ADMISSION);
+        let (handle, until) = (&self.router.handle, Instant::now() + ADMISSION_TIMEOUT);
         let new = partitions.iter().filter(|(_, admitted)| *admitted == Index::ZERO);
         let new: Vec<_> = new.map(|(partition, _)| partition.group()).collect();
         let admissions = match new.first().copied() {
             None => None,
             Some(first) => Step::Admission
-                .run(first, timeout(ADMISSION, handle.admit(new, timestamp, window)))
+                .run(first, timeout(ADMISSION_TIMEOUT, handle.admit(new, timestamp, window)))
                 .await
                 .ok()
                 .and_then(Result::ok),
@@ -351,11 +351,11 @@ impl ReadService {
                 match admissions.next() {
                     Some(Admission::Now(index)) => Some(Ok(index)),
                     // Most are confirmed together with the first.
-                    Some(Admission::Later(mut told)) if !told.is_empty() => told.try_recv().ok(),
-                    Some(Admission::Later(told)) => timeout(left(until), told)
+                    Some(Admission::Later(mut pending)) if !pending.is_empty() => pending.try_recv().ok(),
+                    Some(Admission::Later(pending)) => timeout(left(until), pending)
                         .await
                         .ok()
-                        .map(|told| told.unwrap_or(Err(RequestError::Stopping))),
+                        .map(|pending| pending.unwrap_or(Err(RequestError::Stopping))),
                     None => None,
                 }
             } else if admitted == CLOSED {
@@ -410,29 +410,29 @@ impl ReadService {
     /// Reads this node's replicas.
     pub(super) async fn read_here(
         &self,
-        visits: Vec<AdmittedRead>,
-        reading: ReadOptions,
+        batch: Vec<AdmittedRead>,
+        options: ReadOptions,
         memory: &ResponseMemory,
     ) -> Vec<Answer> {
         let reads = &self.router.reads;
-        let partitions: Vec<_> = visits.iter().map(|visit| (visit.ask.partition, visit.admitted)).collect();
-        let (mut answers, mut open) = (Vec::with_capacity(visits.len()), Vec::new());
-        for (visit, admitted) in visits.into_iter().zip(self.admit(&partitions, reading).await) {
+        let partitions: Vec<_> = batch.iter().map(|admitted_read| (admitted_read.ask.partition, admitted_read.admitted)).collect();
+        let (mut answers, mut open) = (Vec::with_capacity(batch.len()), Vec::new());
+        for (admitted_read, admitted) in batch.into_iter().zip(self.admit(&partitions, options).await) {
             answers.push(admitted.and_then(|admitted| {
-                if reads.finds_nothing(visit.ask.partition, &visit.ask.question, reading.timestamp) {
+                if reads.finds_nothing(admitted_read.ask.partition, &admitted_read.ask.question, options.timestamp) {
                     return Ok((admitted, ReadResponse::default()));
                 }
-                open.push((answers.len(), AdmittedRead { admitted, ..visit }));
+                open.push((answers.len(), AdmittedRead { admitted, ..admitted_read }));
                 Err(ClusterError::NoLeader)
             }));
         }
         let page_bytes =
             (self.budget.page_bytes() / open.len().max(1)).clamp(ResponseMemory::QUANTUM, ANSWER_BYTES_MAX);
         // This thread may be the driver's.
-        let is_short = open.iter().map(|(_, visit)| estimated_rows(visit)).sum::<usize>() <= ROWS_IN_PLACE
+        let is_short = open.iter().map(|(_, admitted_read)| estimated_rows(admitted_read)).sum::<usize>() <= INLINE_ROWS_MAX
             && !open
                 .iter()
-                .any(|(_, visit)| reads.may_scan_long(visit.ask.partition, Some(&visit.ask.question)));
+                .any(|(_, admitted_read)| reads.may_scan_long(admitted_read.ask.partition, Some(&admitted_read.ask.question)));
         if is_short {
             // Few rows can still be large: then the rest is read on other threads.
             let bytes = Cell::new(0);
@@ -444,9 +444,9 @@ impl ReadService {
                     memory.hold(more)
                 }
             };
-            open.retain(|(place, visit)| {
+            open.retain(|(position, admitted_read)| {
                 if bytes.get() <= bound!(BYTES_IN_PLACE, 500) {
-                    answers[*place] = serve_read(visit.clone(), &**reads, reading, page_bytes, &reserve);
+                    answers[*position] = serve_read(admitted_read.clone(), &**reads, options, page_bytes, &reserve);
                 }
                 bytes.get() > bound!(BYTES_IN_PLACE, 500)
             });
@@ -461,29 +461,29 @@ impl ReadService {
                 let reserve = |bytes| memory.hold(bytes);
                 share
                     .into_iter()
-                    .map(|(_, visit)| serve_read(visit, &*reads, reading, page_bytes, &reserve))
+                    .map(|(_, admitted_read)| serve_read(admitted_read, &*reads, options, page_bytes, &reserve))
                     .collect()
             })
         });
         let mut working = pin!(join_all(working));
         let results = loop {
-            if let Ok(results) = timeout(ADMISSION, &mut working).await {
+            if let Ok(results) = timeout(ADMISSION_TIMEOUT, &mut working).await {
                 break results;
             }
             // A read from a hung disk never returns, and by now the partition may have a leader that can answer.
             let routing = &self.router.routing;
             if open
                 .iter()
-                .any(|(_, visit)| visit.admitted != CLOSED && !routing.leads(visit.ask.partition.group()))
+                .any(|(_, admitted_read)| admitted_read.admitted != CLOSED && !routing.leads(admitted_read.ask.partition.group()))
             {
                 return answers;
             }
         };
-        for (share, looked) in shares.zip(results) {
-            let looked: Vec<Answer> = looked.unwrap_or_else(|panicked| {
+        for (share, response) in shares.zip(results) {
+            let response: Vec<Answer> = response.unwrap_or_else(|panicked| {
                 vec![Err(ClusterError::new(ErrorCode::Internal, panicked)); share.len()]
             });
-            share.iter().zip(looked).for_each(|((place, _), answer)| answers[*place] = answer);
+            share.iter().zip(response).for_each(|((position, _), answer)| answers[*position] = answer);
         }
         answers
     }
@@ -491,41 +491,41 @@ impl ReadService {
     async fn read_at(
         &self,
         peer: PeerId,
-        visits: Vec<AdmittedRead>,
-        reading: ReadOptions,
+        batch: Vec<AdmittedRead>,
+        options: ReadOptions,
         memory: &ResponseMemory,
     ) -> Vec<Answer> {
-        let fan_out = FanOut::of(&visits, reading);
+        let fan_out = FanOut::of(&batch, options);
         let may_call = fan_out.is_none();
         if let Some(fan_out) = fan_out {
             match self.fan_out(peer, fan_out, memory).await {
                 Ok(Some(answers)) => return answers,
                 Ok(None) => {}
-                Err(error) => return vec![Err(error); visits.len()],
+                Err(error) => return vec![Err(error); batch.len()],
             }
         }
-        let (mut looked, mut visits) = (Vec::with_capacity(visits.len()), visits.into_iter());
+        let (mut response, mut batch) = (Vec::with_capacity(batch.len()), batch.into_iter());
         let mut codec = Codec::default();
-        while visits.len() > 0 {
+        while batch.len() > 0 {
             let mut request = v1::LookRequest {
-                without_blocks: !reading.wants_blocks,
-                reads_dropped: reading.reads_dropped,
+                without_blocks: !options.wants_blocks,
+                reads_dropped: options.reads_dropped,
                 ..v1::LookRequest::default()
             };
             let (mut bytes, mut size) = (0, ResponseSize::Small);
             while bytes < GRPC_MESSAGE_BYTES_MAX / 4
-                && let Some(visit) = visits.next()
+                && let Some(admitted_read) = batch.next()
             {
-                let partition = visit.ask.partition.0;
-                if !may_call || !is_selective(&visit) {
+                let partition = admitted_read.ask.partition.0;
+                if !may_call || !is_selective(&admitted_read) {
                     size = ResponseSize::Any;
                 }
-                let look = codec.write(visit, reading.timestamp).expect("plain data always encodes");
-                bytes += look.len();
-                request.looks.push(v1::PartitionLook { partition, look: look.into() });
+                let encoded = codec.write(admitted_read, options.timestamp).expect("plain data always encodes");
+                bytes += encoded.len();
+                request.looks.push(v1::PartitionLook { partition, look: encoded.into() });
             }
             let count = request.looks.len();
-            match self.request(peer, request, size, reading.window, self.router.deadline).await {
+            match self.request(peer, request, size, options.window, self.router.deadline).await {
                 Ok(answers) if answers.len() == count => {
                     let bytes: usize = answers.iter().map(|answer| answer.looked.len()).sum();
                     let decode = move || answers.iter().map(read_answer).collect();
@@ -533,18 +533,18 @@ impl ReadService {
                         memory.hold(2 * bytes)?;
                         step(&self.scheduler, bytes > 4 * LARGE_ENCODED_BYTES, decode).await
                     };
-                    looked.extend(decoded.await.unwrap_or_else(|error| vec![Err(error); count]));
+                    response.extend(decoded.await.unwrap_or_else(|error| vec![Err(error); count]));
                 }
                 Ok(_) => {
-                    looked.extend(vec![
+                    response.extend(vec![
                         Err(ClusterError::new(ErrorCode::Internal, "a node left out answers"));
                         count
                     ]);
                 }
-                Err(error) => looked.extend(vec![Err(error); count]),
+                Err(error) => response.extend(vec![Err(error); count]),
             }
         }
-        looked
+        response
     }
 
     pub(crate) async fn request(
@@ -586,33 +586,33 @@ impl ReadService {
         window: Option<LeaderWindow>,
         memory: &ResponseMemory,
     ) -> Result<v1::LookResponse, ClusterError> {
-        self.window.hear(window);
-        let (mut visits, mut timestamp) = (Vec::with_capacity(request.looks.len()), None);
+        self.window.observe(window);
+        let (mut batch, mut timestamp) = (Vec::with_capacity(request.looks.len()), None);
         let mut codec = Codec::default();
-        for look in request.looks {
-            let read = codec.read(self.router.checked_partition(look.partition)?, &look.look).ok();
+        for encoded in request.looks {
+            let read = codec.read(self.router.checked_partition(encoded.partition)?, &encoded.look).ok();
             let read = read.filter(|(own, _)| timestamp.get_or_insert(*own) == own);
-            visits.push(
+            batch.push(
                 read.ok_or_else(|| errors::malformed("a read request of a transaction cannot be read"))?.1,
             );
         }
-        let reading = ReadOptions {
+        let options = ReadOptions {
             timestamp: timestamp.unwrap_or(Timestamp::ZERO),
             wants_blocks: !request.without_blocks,
             window,
             replicas: Replicas::Leader,
             reads_dropped: request.reads_dropped,
         };
-        let answers = self.read_here(visits, reading, memory).await;
-        let found = answers.iter().flatten().flat_map(|(_, looked)| &looked.found);
+        let answers = self.read_here(batch, options, memory).await;
+        let found = answers.iter().flatten().flat_map(|(_, response)| &response.found);
         let size: usize = found.map(|found| size_of_val(found) + found.block.len()).sum();
         // The encoded responses, and the message that they are copied into.
         memory.hold(2 * size.min(ANSWER_MESSAGE_BYTES_MAX / 2))?;
         let mut bytes = 0;
-        let answers = answers.into_iter().map(move |looked| {
+        let answers = answers.into_iter().map(move |response| {
             // The reader retries what does not fit.
             let answer = write_answer(match bytes < ANSWER_MESSAGE_BYTES_MAX / 2 {
-                true => looked,
+                true => response,
                 false => Err(ClusterError::new(
                     ErrorCode::Unavailable,
                     "the answers are too large for one message",
@@ -627,11 +627,11 @@ impl ReadService {
     }
 }
 
-pub(crate) fn write_answer(looked: Answer) -> v1::LookAnswer {
-    match looked {
-        Ok((index, looked)) => v1::LookAnswer {
-            looked: looked
-                .append_ids(postcard::to_allocvec(&(index.0, &looked)).expect("plain data always encodes"))
+pub(crate) fn write_answer(response: Answer) -> v1::LookAnswer {
+    match response {
+        Ok((index, response)) => v1::LookAnswer {
+            looked: response
+                .append_ids(postcard::to_allocvec(&(index.0, &response)).expect("plain data always encodes"))
                 .into(),
             ..v1::LookAnswer::default()
         },
@@ -660,7 +660,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn visits_travel_as_looks() {
+    fn the_codec_matches_the_encoding_of_read_requests() {
         let [a, b] = [1, 2].map(|byte| Arc::new(ReadOp::Nodes(vec![[byte; 32]])));
         let (mut writer, mut reader) = (Codec::default(), Codec::default());
         for (limit, question) in (1..).zip([&a, &a, &b]) {
@@ -673,12 +673,12 @@ mod tests {
                 limit,
                 ..PartitionRead::new(PartitionId(0), Arc::clone(question))
             };
-            let visit = AdmittedRead { ask, admitted, ignored: ignored.clone() };
-            let look =
+            let admitted_read = AdmittedRead { ask, admitted, ignored: ignored.clone() };
+            let request =
                 ReadRequest { timestamp, admitted, question: &**question, after, until, limit, ignored };
-            let bytes = writer.write(visit.clone(), timestamp).unwrap();
-            assert_eq!(bytes, postcard::to_allocvec(&look).unwrap());
-            assert_eq!(reader.read(PartitionId(0), &bytes), Ok((timestamp, visit)));
+            let bytes = writer.write(admitted_read.clone(), timestamp).unwrap();
+            assert_eq!(bytes, postcard::to_allocvec(&request).unwrap());
+            assert_eq!(reader.read(PartitionId(0), &bytes), Ok((timestamp, admitted_read)));
         }
     }
 }

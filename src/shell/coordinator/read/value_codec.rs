@@ -62,7 +62,7 @@ impl WireValues {
             Value::Date(date) => Piece::Date(date.days),
             Value::LocalTime(time) => Piece::LocalTime(time.nanoseconds),
             Value::Time(time) => Piece::Time(time.nanoseconds, time.offset_seconds),
-            Value::LocalDateTime(moment) => Piece::LocalDateTime(moment.seconds, moment.nanoseconds),
+            Value::LocalDateTime(instant) => Piece::LocalDateTime(instant.seconds, instant.nanoseconds),
             Value::DateTime(DateTime { seconds, nanoseconds, zone }) => match zone {
                 Zone::Offset(offset) => Piece::DateTime(*seconds, *nanoseconds, *offset, None),
                 Zone::Named(name, offset) => {

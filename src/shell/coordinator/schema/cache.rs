@@ -36,7 +36,7 @@ impl SchemaCache {
         Catalogue::decode(self.database.registers().get(Register::Catalogue))
     }
 
-    /// The same, decoded once for each version.
+    /// Like `catalogue`, but decoded only once for each version.
     pub(crate) fn current(&self) -> Result<Arc<DecodedSchema>, ClusterError> {
         let version = self.database.registers().version();
         if let Some(schema) = self.latest().as_ref().filter(|schema| schema.version == version) {

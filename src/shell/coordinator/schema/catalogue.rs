@@ -29,7 +29,7 @@ use crate::TransactionManager;
 
 /// The meta group's leader resumes an unfinished change that has stalled for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A scan that has found a violation is repeated after so many times its duration.
+/// A scan that has found a violation is repeated after this multiple of its duration.
 const RESCAN_FACTOR: u32 = 20;
 /// Partitions that are told of a change at a time.
 const AT_ONCE: usize = 64;
@@ -37,7 +37,7 @@ const AT_ONCE: usize = 64;
 const INTENT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Resumes stalled schema changes, as long as the node runs.
-pub(crate) async fn keep(transactions: Weak<TransactionManager>, database: Arc<DatabaseState>) {
+pub(crate) async fn resume_stalled(transactions: Weak<TransactionManager>, database: Arc<DatabaseState>) {
     let (mut before, mut next_scan) = (None, Instant::now());
     loop {
         database.active().await;
@@ -181,7 +181,7 @@ impl TransactionManager {
                 history.record(&current, &next, self.router.known(), self.retention()?.horizon());
                 Ok((next != current).then(|| history.encode()))
             });
-            // The schema is as it was.
+            // The schema is still unchanged, so the outcome is not in doubt.
             recording.await.map_err(|error| match error.code() {
                 ErrorCode::UnknownOutcome => {
                     ClusterError::new(ErrorCode::Unavailable, "the meta group does not respond")

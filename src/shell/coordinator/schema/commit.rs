@@ -38,8 +38,8 @@ impl TransactionManager {
             }
             built.pop();
         }
-        let staying = built.iter().map(|build| format!("the constraint {} was created", build.index.name));
-        Err(partly_committed(error, &Vec::from_iter(staying), "SHOW CONSTRAINTS"))
+        let remaining = built.iter().map(|build| format!("the constraint {} was created", build.index.name));
+        Err(partly_committed(error, &Vec::from_iter(remaining), "SHOW CONSTRAINTS"))
     }
 
     async fn run_schema_plan<'p>(

@@ -11,7 +11,7 @@ use kotoba_placement::database::ControlState;
 use kotoba_rpc::error::ClusterError;
 use tokio::time::{sleep, timeout};
 
-use crate::{TransactionManager, commit::proposal::ANSWER, read::remote::RemoteRequest};
+use crate::{TransactionManager, commit::proposal::RESPONSE_TIMEOUT, read::remote::RemoteRequest};
 
 /// How often a node without a replica polls while the database is in use, and otherwise: it may have missed an erasure.
 const ACTIVE_POLL: Duration = Duration::from_secs(2);
@@ -52,7 +52,7 @@ impl TransactionManager {
             .filter(|peer| self.router.peers.is_connected(*peer))
         {
             let state: Option<Vec<u8>> =
-                self.reads.send_remote(peer, &RemoteRequest::Control, ANSWER).await.flatten();
+                self.reads.send_remote(peer, &RemoteRequest::Control, RESPONSE_TIMEOUT).await.flatten();
             if let Some(state) = state.and_then(|bytes| ControlState::decode(&bytes).ok()) {
                 self.database().learn_control(&state);
                 return true;
@@ -61,7 +61,7 @@ impl TransactionManager {
         false
     }
 
-    /// Has the control group commit an entry that changes no value.
+    /// Commits a no-op entry in the control group.
     pub async fn commit_control_marker(&self) -> Result<(), ClusterError> {
         self.registers.claim_register_version().await.map(drop)
     }

@@ -90,7 +90,7 @@ impl Definition {
         }
     }
 
-    /// Returns whether it was there.
+    /// Removes the definition, and returns whether it was present.
     fn remove_from(&self, catalogue: &mut Catalogue) -> bool {
         let is_there = Self::find(catalogue, self.name()).as_ref() == Some(self);
         if is_there {
@@ -122,7 +122,7 @@ impl SchemaDraft {
         let is_meant = |rule: &&Rule| *rule.name == **definition.name() || definition.is_equivalent(rule);
         self.found.extend(catalogue.rules.iter().filter(is_meant).map(Definition::of));
         let is_new = definition.add_to(&mut self.view(catalogue), if_missing)?;
-        if is_new && !take_out(&mut self.dropped, &definition) {
+        if is_new && !remove_definition(&mut self.dropped, &definition) {
             self.created.push(definition);
         }
         Ok(is_new)
@@ -138,7 +138,7 @@ impl SchemaDraft {
         let Some(definition) = Definition::find(&self.view(catalogue), &name) else {
             return SchemaChange::Drop { name, if_there }.is_needed(&[]);
         };
-        if !take_out(&mut self.created, &definition) {
+        if !remove_definition(&mut self.created, &definition) {
             self.dropped.push(definition);
         }
         Ok(true)
@@ -167,7 +167,7 @@ impl SchemaDraft {
             let final_name = Arc::clone(&index.name);
             // The transaction drops any equivalent constraint. Renaming that one leaves no moment without it.
             if let Some(old) = catalogue.rules.iter().find(|rule| definition.is_equivalent(rule)) {
-                take_out(&mut plan.drops, &Definition::of(old));
+                remove_definition(&mut plan.drops, &Definition::of(old));
                 plan.renames.push((Definition::of(old), final_name));
                 continue;
             }
@@ -216,7 +216,7 @@ impl CommitPlan {
 }
 
 /// Returns whether it was there.
-fn take_out(definitions: &mut Vec<Definition>, definition: &Definition) -> bool {
+fn remove_definition(definitions: &mut Vec<Definition>, definition: &Definition) -> bool {
     definitions.extract_if(.., |own| own == definition).count() > 0
 }
 

@@ -18,7 +18,7 @@ use kotoba_rpc::{
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
 
-use crate::{PAUSE, commit::proposal::ANSWER, random_bytes, timestamp::client::TimestampClient};
+use crate::{PAUSE, commit::proposal::RESPONSE_TIMEOUT, random_bytes, timestamp::client::TimestampClient};
 
 /// A node's access to the registers.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl RegisterClient {
         let (until, mut attempt) = (self.router.deadline(), 0);
         while !left(until).is_zero() {
             // The response may be lost, and says less than the registers do.
-            let _ = timeout(ANSWER, self.propose_change(request.clone(), attempt)).await;
+            let _ = timeout(RESPONSE_TIMEOUT, self.propose_change(request.clone(), attempt)).await;
             if let Some(is_made) = outcome().await {
                 return Ok(is_made);
             }
@@ -124,7 +124,7 @@ impl RegisterClient {
             Route::Peer(peer) => {
                 let mut client = self.router.channels.transactions(&routing.address(peer)?).ok()?;
                 let call = |request| async move { client.set_register(request).await };
-                net::within(ANSWER, request, call).await.ok().map(drop)
+                net::within(RESPONSE_TIMEOUT, request, call).await.ok().map(drop)
             }
             Route::Nobody => None,
         }

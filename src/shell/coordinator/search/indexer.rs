@@ -42,7 +42,7 @@ use crate::TransactionManager;
 
 /// How often an index follows writes while no search asks, and how long changes wait for a commit.
 const REFRESH: Duration = Duration::from_secs(1);
-/// Changed entities from which on they do not wait: each search reads them from the store meanwhile.
+/// From this many changed entities on, a commit is not delayed, because each search must read them from the store until then.
 const UNCOMMITTED_MAX: usize = 128;
 /// The pause after a failed read, and the first after a failure of the index itself, which doubles.
 const RETRY: Duration = Duration::from_millis(100);
@@ -91,7 +91,7 @@ struct Indexer {
     directory: Option<IndexDirectory>,
     /// Builds in a row that failed.
     failures: u32,
-    /// The node's count of versions when the index last followed them unasked.
+    /// The node's count of versions at the index's last background refresh.
     followed_versions: u64,
     saving: Option<JoinHandle<Duration>>,
     next_save: Instant,
@@ -99,7 +99,7 @@ struct Indexer {
     progress: Progress,
 }
 
-/// What is given up after a failure.
+/// The state that is discarded after a failure.
 #[derive(Default)]
 struct Progress {
     /// `None` before it is opened, and while another thread has it.
@@ -274,7 +274,7 @@ impl Indexer {
         self.set_status(|status| _ = status.busy_since.get_or_insert_with(Instant::now));
         let (since, labels) = (self.progress.through, self.index.labels.iter().map(ToString::to_string));
         let admission = manager.closing.admit_any_round(timestamp, since.unwrap_or_default()).await;
-        let question = Arc::new(match (since, self.index.entity) {
+        let op = Arc::new(match (since, self.index.entity) {
             (Some(since), EntityKind::Node) => {
                 ReadOp::Changes(ChangeQuery { since, entities: Entities::Nodes })
             }
@@ -292,7 +292,7 @@ impl Indexer {
         };
         let request = |partition| PartitionRead {
             limit: bound!(PAGE_ROWS, 2),
-            ..PartitionRead::new(partition, Arc::clone(&question))
+            ..PartitionRead::new(partition, Arc::clone(&op))
         };
         let requests = partitions.into_iter().map(request).collect();
         self.progress.round =

@@ -6,7 +6,7 @@
 //! | `indexer` | the task that builds an index and follows the change rows |
 //! | `resources` | the memory and the writers that all databases share |
 //!
-//! The store stays the truth. Whoever gets no view scans, with the same results.
+//! The store remains the source of truth. A search that gets no view scans, with the same results.
 
 mod indexer;
 mod resources;
@@ -36,9 +36,9 @@ pub(crate) use self::resources::SearchResources;
 use self::resources::WriterQueue;
 use super::{Transaction, TransactionManager};
 
-/// How long a search waits for a round or a build, from the beginning of that. Then it scans.
+/// How long a search waits for a round or a build, counted from the start of that work. Then it scans.
 const WAIT: Duration = Duration::from_secs(10);
-/// The same for a weak reader, which must not wait long for a round that needs the leaders.
+/// The limit for a weak reader, which must not wait long for a round that needs the leaders.
 const CLOSED_WAIT: Duration = Duration::from_millis(500);
 
 /// A hash of the cluster and of all that an index's contents depend on. It names the index's directory.
@@ -67,9 +67,9 @@ struct LocalIndex {
 #[derive(Debug, Default)]
 struct Status {
     contents: Option<IndexContents>,
-    /// When the work began that the indexer is busy with.
+    /// When the indexer began its current work.
     busy_since: Option<Instant>,
-    /// The indexer has failed or stopped, so waiting is in vain.
+    /// The indexer has failed or stopped, so waiting is pointless.
     is_unavailable: bool,
     /// The HNSW graph lacks vectors.
     is_linking: bool,

@@ -10,7 +10,7 @@ use kotoba_query::{Pool, Share};
 use kotoba_search::MergePermit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A node has a writer for so much query memory, within these bounds.
+/// A node has one writer for each this much query memory, within these bounds.
 const QUERY_BYTES_PER_WRITER: usize = 128 << 20;
 const WRITERS_MIN: usize = 2;
 const WRITERS_MAX: usize = 8;
@@ -48,7 +48,7 @@ pub(super) struct Charge {
     memory: Share,
 }
 
-/// One database's way to the node's writers. It cannot take all of them, nor fill their queue.
+/// One database's queue for the node's writers. It cannot take all of them, nor fill their queue.
 #[derive(Debug)]
 pub(super) struct WriterQueue {
     own: Arc<Semaphore>,

@@ -17,7 +17,7 @@ use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 use super::{IndexId, indexer};
 use crate::TransactionManager;
 
-/// The pause before what could not be done is tried again.
+/// The pause before a retry.
 const RETRY: Duration = Duration::from_secs(5);
 
 struct Supervisor {
@@ -86,7 +86,7 @@ impl Supervisor {
         for (id, local) in dropped {
             if let Some((stop, indexer)) = self.indexers.remove(&id) {
                 drop(stop);
-                // After a panic its files are as free as otherwise.
+                // A panic releases its files too.
                 drop(indexer.await);
                 self.has_orphans = true;
             }

@@ -27,28 +27,28 @@ use super::{
 };
 use crate::{Transaction, TransactionManager, random_bytes, supervision::activity::Activity};
 
-/// How long a statement is repeated after its first conflict: as long as drivers repeat a transaction.
-pub(super) const REPEATING: Duration = Duration::from_secs(30);
+/// How long a statement is retried after its first conflict. It matches the drivers' retry time.
+pub(super) const RETRY_PERIOD: Duration = Duration::from_secs(30);
 
 impl TransactionManager {
     /// Runs a statement as a transaction of its own, and again after a conflict.
     pub(crate) async fn run_on(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        mut terms: BeginOptions,
+        mut options: BeginOptions,
         text: &str,
         parameters: Map,
     ) -> Result<(Rows, Freshness), Error> {
         let waiting = reserve_parameters(activity, &parameters)?;
         let (mut statement, plan_memory) = self.parse(activity, text)?;
-        terms.leave_system(&statement);
+        options.leave_system(&statement);
         let other = match self.target(&statement)? == &*self.database().name {
             true => None,
-            false => Some(Box::pin(self.switch(activity, &mut terms, &mut statement, text)).await?),
+            false => Some(Box::pin(self.switch(activity, &mut options, &mut statement, text)).await?),
         };
         let running = other.as_ref().unwrap_or(self).run_parsed(
             activity,
-            terms,
+            options,
             statement,
             parameters,
             [waiting, plan_memory],
@@ -59,35 +59,35 @@ impl TransactionManager {
     async fn run_parsed(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        terms: BeginOptions,
+        options: BeginOptions,
         statement: Arc<Statement>,
         parameters: Map,
         [waiting, plan_memory]: [Option<Share>; 2],
     ) -> Result<(Rows, Freshness), Error> {
         self.authorize(activity, &statement)?;
-        terms.allow(&statement)?;
+        options.allow(&statement)?;
         if statement.erases() {
-            let buffer = Box::pin(self.run_erasing(activity, terms, &statement, parameters)).await?;
+            let buffer = Box::pin(self.run_erasing(activity, options, &statement, parameters)).await?;
             return Ok((Rows::Buffered(buffer), self.freshness_of_writes()));
         }
         if !statement.is_read_only() {
-            return Box::pin(self.run_writing(activity, terms, &statement, parameters, waiting)).await;
+            return Box::pin(self.run_writing(activity, options, &statement, parameters, waiting)).await;
         }
         let mut transaction = if statement.only_calls("dbms.transactions.") {
             // The statement reads no data, so it needs neither a new timestamp nor a quorum.
             self.current().at(
                 activity,
-                ReadSnapshot::at(self.router.known().max(terms.after.unwrap_or(Timestamp::ZERO))),
+                ReadSnapshot::at(self.router.known().max(options.after.unwrap_or(Timestamp::ZERO))),
                 None,
             )
         } else {
-            self.begin_on(activity, BeginOptions { only_reads: true, ..terms }, None).await?
+            self.begin_on(activity, BeginOptions { only_reads: true, ..options }, None).await?
         };
         transaction.core.set_autocommit(true);
         transaction.begin_statement(&statement).await?;
         drop(waiting);
         transaction.trace_statement(&parameters);
-        let freshness = terms.freshness_of(&transaction);
+        let freshness = options.freshness_of(&transaction);
         let cursor =
             activity.within(pin!(statement.run(transaction, parameters, context(activity)?))).await?;
         let stream =
@@ -98,7 +98,7 @@ impl TransactionManager {
     async fn run_writing(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        terms: BeginOptions,
+        options: BeginOptions,
         statement: &Statement,
         parameters: Map,
         _parameter_memory: Option<Share>,
@@ -112,7 +112,7 @@ impl TransactionManager {
         };
         let (mut age, mut first_retry) = (None, None);
         loop {
-            let mut transaction = self.begin_on(activity, terms, age).await?;
+            let mut transaction = self.begin_on(activity, options, age).await?;
             if age.is_some() {
                 first_retry.get_or_insert_with(Instant::now);
             }
@@ -147,7 +147,7 @@ impl TransactionManager {
                 Err(error) => Err(explain(error)),
             };
             let has_time =
-                first_retry.is_none_or(|since| since.elapsed() < REPEATING) && activity.may_repeat();
+                first_retry.is_none_or(|since| since.elapsed() < RETRY_PERIOD) && activity.may_repeat();
             match done {
                 Err(error) if error.code == CONFLICT && has_time => {}
                 Err(error) if mutant!(UnknownCommitRetried) && error.code == UNKNOWN_OUTCOME && has_time => {
@@ -162,14 +162,14 @@ impl TransactionManager {
     pub(crate) async fn begin_on(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        terms: BeginOptions,
+        options: BeginOptions,
         age: Option<Timestamp>,
     ) -> Result<Transaction, Error> {
         let beginning = self.begin_serving(|manager| async move {
-            match (terms.as_of, terms.only_reads && terms.level != ReadLevel::Strong) {
-                (Some(moment), _) => Box::pin(manager.begin_past(activity, moment)).await.map_err(failure),
-                (None, true) => manager.begin_weak(activity, terms).await,
-                (None, false) => manager.begin_strong(activity, terms, age).await,
+            match (options.as_of, options.only_reads && options.level != ReadLevel::Strong) {
+                (Some(point), _) => Box::pin(manager.begin_past(activity, point)).await.map_err(failure),
+                (None, true) => manager.begin_weak(activity, options).await,
+                (None, false) => manager.begin_strong(activity, options, age).await,
             }
         });
         Ok(activity.within(pin!(beginning)).await?)
@@ -178,20 +178,20 @@ impl TransactionManager {
     pub(crate) async fn begin_strong(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        terms: BeginOptions,
+        options: BeginOptions,
         age: Option<Timestamp>,
     ) -> Result<Transaction, Failure> {
-        if terms.only_reads
-            && let Some(reader) = self.begin_fenced(activity, terms.after).await
+        if options.only_reads
+            && let Some(reader) = self.begin_fenced(activity, options.after).await
         {
             return Ok(reader);
         }
-        let begun = match terms.only_reads {
-            true => self.begin_reading(activity, terms.after).await,
+        let begun = match options.only_reads {
+            true => self.begin_reading(activity, options.after).await,
             false => Box::pin(self.begin_again(activity, age)).await,
         };
         let transaction = begun.map_err(failure)?;
-        terms.check_order(&transaction).map(|()| transaction)
+        options.check_order(&transaction).map(|()| transaction)
     }
 
     /// Its bookmark includes every transaction that this node has acknowledged.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const KEPT_MAX: usize = 512;
 /// How long an estimate is used.
 const ESTIMATE_AGE: Duration = Duration::from_secs(10);
-/// The same for an estimate of zero: a follower may be about to apply a label's first entities.
+/// How long an estimate of zero is used: a follower may be about to apply a label's first entities.
 const EMPTY_ESTIMATE_AGE: Duration = Duration::from_millis(100);
 /// Partitions that an estimate is made from. Entities are spread by their hashes, so any will do.
 const SAMPLED: usize = 4;

@@ -149,7 +149,7 @@ impl Transaction {
             activity.set_changing_schema(true);
             let mut committed = committing.await;
             if committed.is_ok() && !deferred.is_empty() {
-                committed = Box::pin(manager.make_deferred(&deferred, true)).await.map_err(failure);
+                committed = Box::pin(manager.apply_deferred(&deferred, true)).await.map_err(failure);
             }
             activity
                 .set_changing_schema(committed.as_ref().is_err_and(|error| error.code == UNKNOWN_OUTCOME));
@@ -161,7 +161,7 @@ impl Transaction {
 }
 
 impl TransactionManager {
-    /// Runs the steps of a commit. Several go on without their client, which could otherwise leave them half done by hanging up.
+    /// Runs the steps of a commit. Several steps run as a detached task, so that a disconnecting client cannot leave them half done.
     pub(crate) async fn run_steps(
         self: &Arc<Self>,
         count: usize,
@@ -182,12 +182,12 @@ impl TransactionManager {
 }
 
 /// The failure of a commit that could not undo some steps. No driver retries it.
-pub(crate) fn partly_committed(error: Failure, staying: &[String], listing: &str) -> Failure {
-    if staying.is_empty() {
+pub(crate) fn partly_committed(error: Failure, remaining: &[String], listing: &str) -> Failure {
+    if remaining.is_empty() {
         return error;
     }
     let message =
-        format!("The commit has failed after {}: see {listing}. {}", staying.join(", and "), error.message);
+        format!("The commit has failed after {}: see {listing}. {}", remaining.join(", and "), error.message);
     Failure { code: UNKNOWN_OUTCOME, message }
 }
 

@@ -284,7 +284,7 @@ impl Graph for Transaction {
     }
 
     fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
-        // The planner has no checkpoints of its own. A failure comes again at the next one.
+        // The planner has no checkpoints of its own. The next checkpoint repeats any failure.
         let _ = self.activity.check();
         self.manager.cardinality.estimate(counted)
     }
@@ -377,9 +377,9 @@ impl Graph for Transaction {
         self.defer_search_index(index, if_missing)
     }
 
-    async fn read_as_of(&mut self, moment: &Value) -> Result<(), Failure> {
-        let moment = self.manager.point_in_time(moment).map_err(failure)?;
-        Box::pin(self.begin_historical_read(moment)).await.map_err(failure)
+    async fn read_as_of(&mut self, point: &Value) -> Result<(), Failure> {
+        let point = self.manager.point_in_time(point).map_err(failure)?;
+        Box::pin(self.begin_historical_read(point)).await.map_err(failure)
     }
 
     async fn call_procedure(

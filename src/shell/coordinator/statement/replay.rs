@@ -8,7 +8,7 @@ use kotoba_rpc::error::CONFLICT;
 use kotoba_txn::Timestamp;
 use tokio::time::Instant;
 
-use super::autocommit::REPEATING;
+use super::autocommit::RETRY_PERIOD;
 use crate::{
     Transaction, TransactionManager, statement::options::BeginOptions, supervision::activity::Activity,
 };
@@ -27,7 +27,7 @@ impl TransactionManager {
         let is_allowed =
             is_sole_write || transcript.is_replayable() && self.settings().replays_transactions();
         let mut began = None::<Instant>;
-        while is_allowed && activity.may_repeat() && began.is_none_or(|began| began.elapsed() < REPEATING) {
+        while is_allowed && activity.may_repeat() && began.is_none_or(|began| began.elapsed() < RETRY_PERIOD) {
             let mut transaction = self.begin_on(activity, options, Some(age)).await?;
             began.get_or_insert_with(Instant::now);
             transaction.expect_statements();
@@ -38,7 +38,7 @@ impl TransactionManager {
                 Err(error) if is_sole_write || error.code == CONFLICT || activity.status().is_err() => {
                     Err(error)
                 }
-                // An error is another result.
+                // An error counts as a different result.
                 Err(_) => break,
             };
             if !done.as_ref().is_err_and(|error| error.code == CONFLICT) {

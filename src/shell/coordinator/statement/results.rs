@@ -81,13 +81,13 @@ impl Rows {
         }
     }
 
-    /// The next rows: at most `most`, and fewer where they are large.
-    pub(crate) async fn next(&mut self, most: usize) -> Result<Batch, Error> {
+    /// The next rows: at most `rows_max`, and fewer if they are large.
+    pub(crate) async fn next(&mut self, rows_max: usize) -> Result<Batch, Error> {
         let Stream { cursor, activity, .. } = match self {
             Self::Streaming(stream) => &mut **stream,
-            Self::Buffered(buffer) => return Ok(buffer.next(most)),
+            Self::Buffered(buffer) => return Ok(buffer.next(rows_max)),
         };
-        let rows = activity.within(std::pin::pin!(cursor.next_batch(most))).await?;
+        let rows = activity.within(std::pin::pin!(cursor.next_batch(rows_max))).await?;
         let mut memory = Reservation::new(activity, Purpose::Result);
         if let Some(cost) = encoding_cost(activity.client.protocol) {
             memory.add_values(rows.iter().flatten(), cost)?;
@@ -164,9 +164,9 @@ impl Buffer {
         Table::new(self.columns, self.rows.into_iter().map(|(row, _)| row).collect(), self.summary)
     }
 
-    fn next(&mut self, most: usize) -> Batch {
+    fn next(&mut self, rows_max: usize) -> Batch {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        while rows.len() < most
+        while rows.len() < rows_max
             && bytes < LARGE_BYTES / 2
             && let Some((row, size)) = self.rows.pop_front()
         {

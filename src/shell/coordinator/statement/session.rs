@@ -34,13 +34,13 @@ pub struct Session {
     pub client: Arc<Client>,
     is_in_transaction: bool,
     open: Open,
-    /// Why the transaction was aborted while its client was silent.
+    /// Why the transaction was aborted while its client was idle.
     failure: Option<Failure>,
-    /// Of the client's latest transaction.
+    /// The freshness of the client's latest transaction.
     pub freshness: Option<Freshness>,
-    /// Of the same.
+    /// The database of that transaction.
     pub database: Arc<DatabaseState>,
-    /// Of the result that was closed last.
+    /// The notifications of the result that was closed last.
     pub notifications: Vec<Notification>,
 }
 
@@ -51,7 +51,7 @@ struct Open {
     activity: Option<Arc<Activity>>,
     /// The explicit transaction, while no result owns it.
     idle: Option<Transaction>,
-    terms: BeginOptions,
+    options: BeginOptions,
     /// Open results, by the client's ids for them.
     results: BTreeMap<u64, Rows>,
     /// A stop waits until the client has the result of a statement that has committed.
@@ -97,20 +97,20 @@ impl Session {
     }
 
     /// Begins a transaction.
-    pub fn begin(&mut self, terms: BeginOptions, metadata: Map) -> BoxFuture<'_, Result<(), Error>> {
+    pub fn begin(&mut self, options: BeginOptions, metadata: Map) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             if self.is_in_transaction {
                 return Err(invalid(
                     "A transaction was open already, and is rolled back: end one before the next begins.",
                 ));
             }
-            let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
-            let mut transaction = self.transactions.begin_on(&activity, terms, None).await?;
+            let activity = self.transactions.activity(&self.client, options.timeout, metadata);
+            let mut transaction = self.transactions.begin_on(&activity, options, None).await?;
             transaction.expect_statements();
             self.database = activity.database();
-            (self.is_in_transaction, self.freshness) = (true, Some(terms.freshness_of(&transaction)));
-            self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
-            if terms.only_reads || terms.as_of.is_some() {
+            (self.is_in_transaction, self.freshness) = (true, Some(options.freshness_of(&transaction)));
+            self.open = Open { activity: Some(activity), idle: Some(transaction), options, ..Open::default() };
+            if options.only_reads || options.as_of.is_some() {
                 self.open.transcript.abandon();
             }
             Ok(())
@@ -120,16 +120,16 @@ impl Session {
     /// Runs a statement as a transaction of its own. Returns the names of its columns.
     pub fn run_alone<'a>(
         &'a mut self,
-        terms: BeginOptions,
+        options: BeginOptions,
         metadata: Map,
         result: u64,
         text: &'a str,
         parameters: Map,
     ) -> BoxFuture<'a, Result<Vec<Arc<str>>, Error>> {
         Box::pin(async move {
-            let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
+            let activity = self.transactions.activity(&self.client, options.timeout, metadata);
             let work = self.transactions.drain.guard();
-            let started = self.transactions.run_on(&activity, terms, text, parameters).await;
+            let started = self.transactions.run_on(&activity, options, text, parameters).await;
             self.database = activity.database();
             let (rows, freshness) = started?;
             self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
@@ -152,12 +152,12 @@ impl Session {
             let memory = reserve_parameters(&activity, &parameters)?;
             let mut transaction = activity.within(pin!(self.take_transaction())).await?;
             let (mut statement, plan_memory) = transaction.manager.parse(&activity, text)?;
-            let leaves_system = activity.statement().count == 1 && self.open.terms.leave_system(&statement);
+            let leaves_system = activity.statement().count == 1 && self.open.options.leave_system(&statement);
             if self.transactions.target(&statement)? != &*self.database.name || leaves_system {
                 transaction = Box::pin(self.begin_elsewhere(&activity, &mut statement, text)).await?;
             }
             transaction.manager.authorize(&activity, &statement)?;
-            self.open.terms.allow(&statement)?;
+            self.open.options.allow(&statement)?;
             let (context, plan_memory) = (context(&activity)?, plan_memory.map(Arc::new));
             self.open.transcript.on_statement(
                 result,
@@ -171,7 +171,7 @@ impl Session {
             let buffer =
                 activity.within(pin!(transaction.run_contended(&statement, &parameters, &context))).await?;
             self.freshness =
-                Some(self.transactions.own_freshness(&activity, self.open.terms.freshness_of(&transaction)));
+                Some(self.transactions.own_freshness(&activity, self.open.options.freshness_of(&transaction)));
             if let Some(buffer) = buffer {
                 self.end_statement(transaction);
                 return Ok(self.keep(result, Rows::Buffered(buffer)));
@@ -195,29 +195,29 @@ impl Session {
         if activity.statement().count > 1 {
             return Err(second_database().into());
         }
-        let other = self.transactions.switch(activity, &mut self.open.terms, statement, text).await?;
-        let mut transaction = other.begin_on(activity, self.open.terms, None).await?;
+        let other = self.transactions.switch(activity, &mut self.open.options, statement, text).await?;
+        let mut transaction = other.begin_on(activity, self.open.options, None).await?;
         transaction.expect_statements();
         self.database = activity.database();
         Ok(transaction)
     }
 
-    /// The next rows of a result, at most `most`. With a summary they are the last ones, and the result is closed.
+    /// The next rows of a result, at most `rows_max`. With a summary they are the last ones, and the result is closed.
     pub fn next(
         &mut self,
         result: u64,
-        most: usize,
+        rows_max: usize,
     ) -> BoxFuture<'_, Result<(Batch, Option<Summary>), Error>> {
         Box::pin(async move {
             let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
-            let batch = rows.next(most).await?;
+            let batch = rows.next(rows_max).await?;
             self.open.transcript.on_rows(result, &batch.rows, rows.is_complete());
             let summary = if rows.is_complete() { Some(self.close(result).await?) } else { None };
             Ok((batch, summary))
         })
     }
 
-    /// Ends a result. What its statement writes is written, even where its rows are not wanted.
+    /// Closes a result. Its statement's writes take effect even if its rows are discarded.
     pub fn close(&mut self, result: u64) -> BoxFuture<'_, Result<Summary, Error>> {
         Box::pin(async move {
             self.open.committed = None;
@@ -266,7 +266,7 @@ impl Session {
                 self.close(result).await?;
             }
             self.is_in_transaction = false;
-            let Open { activity: Some(activity), idle: Some(mut transaction), terms, mut transcript, .. } =
+            let Open { activity: Some(activity), idle: Some(mut transaction), options, mut transcript, .. } =
                 take(&mut self.open)
             else {
                 return Err(not_open(self.failure.as_ref()));
@@ -276,7 +276,7 @@ impl Session {
             transcript.on_commit(&mut transaction.core);
             match transaction.commit().await.map_err(Error::from) {
                 Err(error) if error.code == CONFLICT && has_writes => {
-                    Box::pin(manager.replay(&activity, terms, age, &transcript, error)).await?;
+                    Box::pin(manager.replay(&activity, options, age, &transcript, error)).await?;
                 }
                 committed => committed?,
             }

@@ -46,11 +46,11 @@ impl TransactionManager {
     pub(super) async fn switch(
         &self,
         activity: &Arc<Activity>,
-        terms: &mut BeginOptions,
+        options: &mut BeginOptions,
         statement: &mut Arc<Statement>,
         text: &str,
     ) -> Result<Arc<Self>, Error> {
-        if matches!(terms.as_of, Some(PointInTime::Position(_))) {
+        if matches!(options.as_of, Some(PointInTime::Position(_))) {
             return Err(one_database("A timestamp or bookmark holds only in its own database").into());
         }
         let (databases, named) =
@@ -59,9 +59,9 @@ impl TransactionManager {
         activity.move_to(other.database());
         *statement = other.plans.parse(other.database().id, activity, text)?.0;
         // The client's bookmark says nothing about that database.
-        terms.after = None;
-        if terms.level == ReadLevel::Session {
-            terms.level = ReadLevel::Strong;
+        options.after = None;
+        if options.level == ReadLevel::Session {
+            options.level = ReadLevel::Strong;
         }
         Ok(other)
     }

@@ -310,7 +310,7 @@ impl Activity {
         reason
     }
 
-    /// Aborts the transaction unless a commit is past stopping, and in any case its retries. Returns whether it will not commit.
+    /// Aborts the transaction unless its commit has begun, and prevents retries in any case. Returns whether it will not commit.
     pub(crate) fn terminate(&self, reason: Abort) -> bool {
         let _excludes_commit = self.statement();
         self.abort(reason);
@@ -422,7 +422,7 @@ impl Activity {
             );
             return Failure { code: UNKNOWN_OUTCOME, message };
         }
-        // Other clients than drivers know one code for what they may retry later.
+        // Clients other than Bolt drivers know only one retryable code.
         let is_unavailable = matches!(reason, Abort::Interrupt(_) | Abort::SnapshotTooOld)
             && self.client.protocol != Protocol::Bolt;
         let code = if is_unavailable { UNAVAILABLE } else { code };

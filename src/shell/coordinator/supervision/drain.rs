@@ -62,7 +62,7 @@ impl Drain {
         self.is_refusing.send_replace(false);
     }
 
-    /// A driver that follows routing tables still sends work here.
+    /// Records that a routing driver still sends work here.
     #[cfg(not(madsim))]
     pub fn note_routed_request(&self) {
         *self.last_routed_request.lock().expect("no holder of this lock panics") = Some(Instant::now());

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::registry::PEER_TIMEOUT;
 use crate::{Transaction, read::remote::RemoteRequest};
 
-/// Beyond so many statements a node forgets the cheaper half.
+/// Beyond this many statements a node forgets the cheaper half.
 const STATEMENTS_MAX: usize = 1000;
 
 /// The name of a database, and the outline of a statement.

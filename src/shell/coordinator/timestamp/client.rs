@@ -102,8 +102,8 @@ impl TimestampClient {
         locks: Arc<LockState>,
     ) -> Self {
         let start = || {
-            let (oracle, asked) = mpsc::unbounded_channel();
-            kotoba_runtime::spawn(oracle::serve(Arc::downgrade(&router), asked));
+            let (oracle, waiters) = mpsc::unbounded_channel();
+            kotoba_runtime::spawn(oracle::serve(Arc::downgrade(&router), waiters));
             oracle
         };
         let oracle = home.map_or_else(start, |home| home.oracle.clone());
@@ -189,7 +189,7 @@ impl TimestampClient {
         let (answer, answered) = oneshot::channel();
         self.oracle.send(Waiter { requester, report, answer }).ok()?;
         let window = answered.await.ok()?;
-        self.window.hear(window);
+        self.window.observe(window);
         if window.is_some() {
             self.locks.learn_own();
         }
@@ -256,7 +256,7 @@ impl TimestampClient {
         registers: &[u8],
         hot_keys: HotKeys,
     ) -> Result<(), ClusterError> {
-        self.window.hear(window);
+        self.window.observe(window);
         self.locks.learn(hot_keys);
         if !registers.is_empty() {
             let registers = Registers::decode(registers)

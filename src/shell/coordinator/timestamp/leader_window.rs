@@ -42,7 +42,7 @@ pub(crate) fn read(metadata: &MetadataMap) -> Option<LeaderWindow> {
     Some(LeaderWindow { after, through })
 }
 
-/// The latest window that this node has heard of.
+/// The latest window that this node has seen.
 #[derive(Debug, Default)]
 pub(crate) struct Latest(Mutex<Option<LeaderWindow>>);
 
@@ -51,7 +51,7 @@ impl Latest {
         *self.lock()
     }
 
-    pub(crate) fn hear(&self, window: Option<LeaderWindow>) {
+    pub(crate) fn observe(&self, window: Option<LeaderWindow>) {
         let mut latest = self.lock();
         *latest = latest.iter().copied().chain(window).max_by_key(|window| window.through);
     }
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_says_nothing_may_be_a_leader_and_vouches_for_nobody() {
+    fn missing_metadata_means_a_leader_request_without_a_window() {
         let mut metadata = MetadataMap::new();
         write_requester(Requester::Leader, &mut metadata);
         assert!(metadata.is_empty());

@@ -1,7 +1,7 @@
-//! Below feature level 9, which has closing rounds, a learner keeps the clocks of all partitions level.
+//! Below feature level 9, which introduces closing rounds, a learner keeps the clocks of all partitions aligned.
 //!
-//! A learner's data is one state of the cluster up to its lowest clock ([`kotoba_graph::cut::complete_below`]), and a
-//! partition without writes would keep that low for ever. No timestamp is allocated for this, so an idle cluster stays idle.
+//! A learner's data is a consistent snapshot up to its lowest clock ([`kotoba_graph::cut::complete_below`]), and a partition without writes
+//! would keep that low for ever. No timestamp is allocated for this, so an idle cluster stays idle.
 
 use std::{
     collections::BTreeMap,
@@ -17,13 +17,13 @@ use kotoba_runtime::tasks::JoinSet;
 use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
 
-use crate::{TransactionManager, commit::proposal::ANSWER};
+use crate::{TransactionManager, commit::proposal::RESPONSE_TIMEOUT};
 
 /// The pause between two rounds. A switch to the learner loses about this much more than its lag.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// Levels the clocks while this node is a learner, as long as it runs.
-pub(crate) async fn keep_level(transactions: Weak<TransactionManager>) {
+/// Aligns the clocks while this node is a learner, as long as it runs.
+pub(crate) async fn keep_clocks_aligned(transactions: Weak<TransactionManager>) {
     let mut clocks = BTreeMap::new();
     loop {
         sleep(ROUND).await;
@@ -33,14 +33,14 @@ pub(crate) async fn keep_level(transactions: Weak<TransactionManager>) {
             return;
         }
         if handle.meta().members.get(&handle.shared.peer).is_some_and(|own| own.role == MemberRole::Learner) {
-            transactions.level_clocks(&mut clocks).await;
+            transactions.align_clocks(&mut clocks).await;
         }
     }
 }
 
 impl TransactionManager {
     /// Advances all clocks to the highest. `clocks` has each partition's known clock, which the local replica may lag.
-    async fn level_clocks(self: &Arc<Self>, clocks: &mut BTreeMap<PartitionId, Timestamp>) {
+    async fn align_clocks(self: &Arc<Self>, clocks: &mut BTreeMap<PartitionId, Timestamp>) {
         let router = &self.router;
         for partition in self.router.partitions() {
             if let Ok(clock) = router.reads.clock(partition) {
@@ -53,7 +53,7 @@ impl TransactionManager {
         for (&partition, _) in clocks.iter().filter(|(_, clock)| **clock < highest) {
             let route = router.route(partition.group(), 0);
             if matches!(route, Route::Peer(peer) if router.peers.is_connected(peer)) {
-                let (manager, until) = (Arc::clone(self), Instant::now() + ANSWER);
+                let (manager, until) = (Arc::clone(self), Instant::now() + RESPONSE_TIMEOUT);
                 raising.spawn(async move {
                     let entered =
                         manager.proposer.propose_once(partition, &Entry::Advance(highest), until).await;

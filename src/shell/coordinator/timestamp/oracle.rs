@@ -19,7 +19,7 @@ use tokio::{
 
 use super::quorum::QuorumCheck;
 
-/// Timestamps that are reserved at a time: those of ten seconds.
+/// The number of timestamps that are reserved at a time: ten seconds' worth.
 const SHARE: u64 = 10_000_000;
 
 /// A pending request for a timestamp.
@@ -33,10 +33,10 @@ pub(crate) struct Waiter {
 
 /// Issues timestamps while this node leads the meta group. A request that arrives during a leadership check waits for the next one:
 /// its timestamp must be higher than all that were issued before it arrived.
-pub(crate) async fn serve(router: Weak<Router>, mut asked: mpsc::UnboundedReceiver<Waiter>) {
+pub(crate) async fn serve(router: Weak<Router>, mut requests: mpsc::UnboundedReceiver<Waiter>) {
     let (mut oracle, mut waiters, began) = (None, Vec::new(), Instant::now());
     let mut quorum = QuorumCheck::default();
-    while asked.recv_many(&mut waiters, 4096).await > 0 {
+    while requests.recv_many(&mut waiters, 4096).await > 0 {
         let Some(router) = router.upgrade() else { return };
         if answer(&router, &mut quorum, &mut oracle, waiters.drain(..), began).await.is_none()
             && let Some((_, oracle)) = oracle.take()
@@ -48,7 +48,7 @@ pub(crate) async fn serve(router: Weak<Router>, mut asked: mpsc::UnboundedReceiv
     }
 }
 
-/// Issues a timestamp to all waiters. `None`: to none, because this node does not lead, or cannot confirm that it does.
+/// Issues a timestamp to all waiters. Returns `None`, and issues none, if this node does not lead or cannot confirm that it does.
 async fn answer(
     router: &Router,
     quorum: &mut QuorumCheck,
@@ -76,7 +76,7 @@ async fn answer(
     }
     let reports = Vec::from_iter(oracle.round().iter().map(|waiter| waiter.report));
     let index = Step::OracleRound.run(GroupId::META, quorum.confirm(router, &reports)).await?;
-    // In this order: a deposed leader may apply its successor's reservation at any moment.
+    // Read before checking the term: a deposed leader may apply its successor's reservation at any moment.
     let reserved = || {
         Some(Timestamp(handle.database.reserved.load(std::sync::atomic::Ordering::Acquire)))
             .filter(|_| leading() == Some(term))

@@ -1,4 +1,4 @@
-//! One gRPC channel to each other node, shared by everything that asks it something.
+//! A connection pool with one shared gRPC channel per peer.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ use crate::{
     types::config::NetworkTuning,
 };
 
-/// Addresses remembered at most. Members are few; more than that are stale ones.
+/// The pool's capacity. Clusters are small, so a larger pool would hold stale addresses.
 const CHANNELS_MAX: usize = 1024;
 
 /// Proves a member's identity to the others.
@@ -52,7 +52,7 @@ pub struct Channels {
 #[derive(Debug, Default)]
 struct Pool {
     channels: BTreeMap<String, PooledChannel>,
-    /// For the addresses that are not dialled directly.
+    /// Tunnels for the addresses that are not dialled directly.
     tunnels: BTreeMap<String, Arc<dyn Tunnel>>,
 }
 
@@ -68,10 +68,10 @@ impl Channels {
         Self { tls, network, signature: OnceLock::new(), prover: OnceLock::new(), pool: Arc::default() }
     }
 
-    /// The same connections, for calls that concern a database.
+    /// Shares this pool, but addresses calls to one database layout.
     #[must_use]
     pub fn of_layout(&self, layout: LayoutId) -> Self {
-        // Between members the header has the id of a layout.
+        // Between members, the database header carries a layout id.
         let id = DatabaseId(layout.0);
         let signature = self.signature.get().cloned().unwrap_or_default().with_database(&DatabaseRef::Id(id));
         Self {
@@ -83,7 +83,7 @@ impl Channels {
         }
     }
 
-    /// Calls are those of the member with this data directory from now on.
+    /// Authenticates later calls as the member with this data directory.
     pub fn sign_as(&self, directory: [u8; 16], secret: Option<&ClusterSecret>, prover: Arc<dyn Prover>) {
         self.prover.get_or_init(|| prover);
         self.signature.get_or_init(|| Caller::Member(directory).signature().with_secret(secret));
@@ -94,8 +94,8 @@ impl Channels {
         self.prover.get()?.proof_for(address)
     }
 
-    /// Calls to an address use this tunnel from now on, and those under way on the broken path fail. `None`: they go directly
-    /// again, and those under way finish.
+    /// Routes calls to `address` through `tunnel`, and fails those in flight on the broken path. `None` restores the direct path and lets
+    /// calls in flight finish.
     pub fn reroute(&self, address: &str, tunnel: Option<Arc<dyn Tunnel>>) {
         let mut pool = self.pool();
         if let Some(former) = pool.channels.remove(address) {
@@ -105,7 +105,7 @@ impl Channels {
         pool.tunnels.extend(tunnel.map(|tunnel| (address.to_owned(), tunnel)));
     }
 
-    /// Whether an address was called since this was last asked.
+    /// Returns and clears the flag that says whether `address` was called.
     pub fn take_used(&self, address: &str) -> bool {
         self.pool().channels.get_mut(address).is_some_and(|pooled| std::mem::take(&mut pooled.was_used))
     }
@@ -135,7 +135,7 @@ impl Channels {
         Ok(client.max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
     }
 
-    /// A client of the service for the condition of replicas, at `HOST:PORT`.
+    /// A client of the replication status service at `HOST:PORT`.
     pub fn replication(&self, address: &str) -> Result<ReplicationServiceClient<Signed>, ClusterError> {
         Ok(ReplicationServiceClient::new(self.channel(address)?))
     }

@@ -1,4 +1,4 @@
-//! How a gRPC call says whose it is: the header `authorization`, and that of the cluster secret.
+//! Authentication headers of gRPC calls: `authorization`, the member proof and the cluster secret.
 
 use std::fmt;
 
@@ -31,7 +31,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Those of this user.
+    /// Creates credentials for `user`.
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
         Self { user: user.into(), password: password.into() }
     }
@@ -44,7 +44,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Who a call says it is from.
+/// The identity that a call claims.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Caller {
     /// A user, as in HTTP's scheme `Basic` (RFC 7617).
@@ -54,7 +54,7 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// Reads the header.
+    /// Parses an `authorization` header.
     pub fn parse(header: &str) -> Option<Self> {
         let (scheme, bytes) = header.split_once(' ')?;
         let bytes = BASE64.decode(bytes.trim().as_bytes()).ok()?;
@@ -65,7 +65,7 @@ impl Caller {
         scheme.eq_ignore_ascii_case("Basic").then(|| Self::User(Credentials::new(user, password)))
     }
 
-    /// What writes it.
+    /// The interceptor that sends this identity.
     pub fn signature(&self) -> Signature {
         let header = match self {
             Self::User(Credentials { user, password }) => {
@@ -84,7 +84,7 @@ pub fn parse_proof(header: &[u8]) -> Vec<u8> {
     BASE64.decode(header).unwrap_or_default()
 }
 
-/// Gives each call the headers; by default none.
+/// An interceptor that adds the authentication and database headers to each call. The default adds none.
 #[derive(Clone, Debug, Default)]
 pub struct Signature {
     authorization: Option<AsciiMetadataValue>,
@@ -108,13 +108,13 @@ impl Signature {
         Self { proof: Some(header), ..self }
     }
 
-    /// The same secret, for the call of a user.
+    /// Authenticates as a user, and keeps the cluster secret.
     #[must_use]
     pub fn with_user(self, credentials: Credentials) -> Self {
         Self { authorization: Caller::User(credentials).signature().authorization, ..self }
     }
 
-    /// A name that fits no header becomes one that no database has.
+    /// Selects a database. A name that is not a valid header value is replaced by one that no database has.
     #[must_use]
     pub fn with_database(self, database: &DatabaseRef) -> Self {
         let header =
@@ -145,7 +145,7 @@ impl Interceptor for Signature {
     }
 }
 
-/// A channel whose calls say whose they are.
+/// A channel that authenticates its calls.
 pub type Signed = InterceptedService<Channel, Signature>;
 
 #[cfg(test)]

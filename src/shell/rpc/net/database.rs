@@ -8,7 +8,7 @@ use kotoba_placement::database::{DatabaseId, SYSTEM_NAME};
 /// The gRPC header with a [`DatabaseRef`]. Without it a call is for the default database.
 pub const HEADER: &str = "kotoba-database";
 
-/// The gRPC header with the partition count that a client goes through.
+/// The gRPC header with the partition count that the client assumes.
 pub const PARTITIONS_HEADER: &str = "kotoba-partitions";
 
 /// The error of a scan or backup whose partitions are gone.
@@ -67,7 +67,7 @@ impl fmt::Display for DatabaseRef {
     }
 }
 
-/// What tells a database from those of all clusters: `CLUSTER.ID`, or `CLUSTER` for the default database.
+/// A globally unique database id: `CLUSTER.ID`, or `CLUSTER` for the default database.
 pub fn qualified_id(cluster: impl fmt::Display, database: DatabaseId) -> String {
     if database.is_default() { cluster.to_string() } else { format!("{cluster}.{database}") }
 }

@@ -1,10 +1,10 @@
-//! What an operator should know about the way in which a node is reached.
+//! Operator warnings about listeners without TLS and about expiring certificates.
 
 use std::{fmt, net::SocketAddr};
 
 use super::tls::Tls;
 #[cfg(not(madsim))]
-use super::tls::{LOOK_INTERVAL, drivers::DriversTls};
+use super::tls::{RELOAD_INTERVAL, drivers::DriversTls};
 
 /// Where a node listens, and with which certificates.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl Exposure {
         all.collect()
     }
 
-    /// A sentence each.
+    /// The current warnings, one sentence each.
     pub fn warnings(&self) -> Vec<String> {
         let plain = self.without_tls().map(|address| {
             format!(
@@ -51,17 +51,17 @@ impl Exposure {
         all.collect()
     }
 
-    /// Logs each warning when it arises. With that, renewed files are tried even while nobody connects.
+    /// Logs each warning when it first appears. The polling also reloads renewed certificates while no client connects.
     #[cfg(not(madsim))]
     pub async fn log_warnings(self) {
-        let mut said = Vec::new();
+        let mut logged = Vec::new();
         loop {
             let warnings = self.warnings();
-            for warning in warnings.iter().filter(|warning| !said.contains(*warning)) {
+            for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
                 tracing::warn!("{warning}");
             }
-            said = warnings;
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            logged = warnings;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a failed call says of the connection, and of the error behind it.
+//! Classifies failed gRPC calls: which error occurred, and whether the request may have been delivered.
 
 use std::{error::Error, io};
 
@@ -7,7 +7,7 @@ use tonic::{Code, ConnectError, Status};
 
 use crate::wire::errors::CODE_KEY;
 
-/// The error behind a failed call. `address` is who was asked.
+/// Converts the status of a failed call to the node at `address`.
 pub fn from_status(status: &Status, address: &str) -> ClusterError {
     let code = status.metadata().get(CODE_KEY).and_then(|code| code.to_str().ok());
     if let Some(code) = code {
@@ -32,7 +32,7 @@ pub fn from_status(status: &Status, address: &str) -> ClusterError {
         Code::ResourceExhausted => ClusterError::new(ErrorCode::Busy, what()),
         Code::FailedPrecondition => ClusterError::new(ErrorCode::Unavailable, what()),
         Code::DeadlineExceeded | Code::Cancelled => ClusterError::new(ErrorCode::UnknownOutcome, what()),
-        // No node has sent a status that has a cause: HTTP/2 has ended the connection, as it does when a node stops.
+        // A status with a source is local, not from a node: HTTP/2 closed the connection, as it does when a node stops.
         Code::Internal
             if std::error::Error::source(status).is_some() && !mutant!(GracefulCloseReportedInternal) =>
         {
@@ -45,24 +45,24 @@ pub fn from_status(status: &Status, address: &str) -> ClusterError {
     }
 }
 
-/// How far a request got that failed without an answer.
+/// How far a request got before it failed without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeliveryState {
     /// There was no connection to send it on.
     NoConnection,
-    /// The other side is there, the TLS handshake with it failed.
+    /// The peer is reachable, but the TLS handshake failed.
     NoSecureConnection,
-    /// The connection ended with the request still in the queue before it.
+    /// The connection closed while the request was still queued.
     ClosedBeforeSending,
-    /// The node may have got it.
+    /// The node may have received the request.
     PerhapsSent,
 }
 
-/// Reads how far the request got from the errors beneath the status. What a node answered itself has none.
+/// Derives the delivery state from the status's source chain. A status that a node sent has no source.
 pub fn how_far(status: &Status) -> DeliveryState {
     let causes = || std::iter::successors(status.source(), |&cause| cause.source());
     if causes().any(|cause| cause.is::<ConnectError>()) {
-        return if causes().any(broke_off_tls) {
+        return if causes().any(is_tls_error) {
             DeliveryState::NoSecureConnection
         } else {
             DeliveryState::NoConnection
@@ -72,16 +72,16 @@ pub fn how_far(status: &Status) -> DeliveryState {
     if causes().any(|cause| cause.downcast_ref().is_some_and(queued)) {
         return DeliveryState::ClosedBeforeSending;
     }
-    if causes().any(|cause| broke_off_tls(cause) && is_about_a_certificate(&cause.to_string())) {
+    if causes().any(|cause| is_tls_error(cause) && is_certificate_alert(&cause.to_string())) {
         return DeliveryState::NoSecureConnection;
     }
     DeliveryState::PerhapsSent
 }
 
-/// Whether a TLS alert refuses this side's certificate. With TLS 1.3 it may come when requests are on
-/// their way already; the other side reads none of them, because the handshake never ended there.
-fn is_about_a_certificate(alert: &str) -> bool {
-    // RFC 8446, section 6.2, in the library's spelling: alerts that only a handshake ends with.
+/// Whether a TLS alert rejects this side's certificate. With TLS 1.3 the alert may arrive after requests were sent, but the peer has read
+/// none of them, because its handshake never completed.
+fn is_certificate_alert(alert: &str) -> bool {
+    // Alerts that only occur in a handshake (RFC 8446, section 6.2), as rustls spells them.
     let alerts = [
         "AccessDenied",
         "BadCertificate",
@@ -98,25 +98,25 @@ fn is_about_a_certificate(alert: &str) -> bool {
 
 /// Whether a call failed because one side does not accept the other's certificate, or speaks no TLS.
 pub fn is_about_tls(status: &Status) -> bool {
-    std::iter::successors(status.source(), |&cause| cause.source()).any(broke_off_tls)
+    std::iter::successors(status.source(), |&cause| cause.source()).any(is_tls_error)
 }
 
-/// Whether a connection was there, and ended before the call had an answer.
+/// Whether an established connection closed before the response arrived.
 pub(crate) fn is_closed(status: &Status) -> bool {
     status.source().is_some() && how_far(status) != DeliveryState::NoConnection
 }
 
-/// The TLS library reports what it cannot accept as invalid data; the system never does while connecting.
-fn broke_off_tls(cause: &(dyn Error + 'static)) -> bool {
+/// rustls reports its errors as `InvalidData`, which the OS never returns while connecting.
+fn is_tls_error(cause: &(dyn Error + 'static)) -> bool {
     cause.downcast_ref().is_some_and(|error: &io::Error| error.kind() == io::ErrorKind::InvalidData)
 }
 
-/// The innermost reason of an error.
+/// The root cause of an error.
 pub fn deepest<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     std::iter::successors(Some(error), |&cause| cause.source()).last().unwrap_or(error)
 }
 
-/// The status' message with the reason underneath it, which for a refused connection is the useful part.
+/// The status message with its root cause, which is the useful part for a refused connection.
 fn describe(status: &Status) -> String {
     match status.source().map(|cause| deepest(cause).to_string()) {
         Some(cause)

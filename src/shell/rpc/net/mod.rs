@@ -1,4 +1,4 @@
-//! Connections: TLS, listening, connecting, and what a failed call says of them.
+//! The transport: TLS, listening, connecting, and the classification of failed calls.
 
 pub mod channels;
 pub mod credentials;
@@ -22,13 +22,13 @@ pub use self::production::*;
 #[cfg(madsim)]
 pub use self::simulated::*;
 
-/// Where a node's figures are, on its one port.
+/// The path of the metrics, on the gRPC port.
 pub const METRICS_PATH: &str = "/metrics";
-/// Where it says whether it works, and whether it can serve clients.
+/// The paths of the liveness and readiness probes.
 pub const LIVE_PATH: &str = "/livez";
 pub const READY_PATH: &str = "/readyz";
 
-/// Whether a request is a gRPC call. No other site can make a browser send one: that asks first before it sends this type.
+/// Whether a request is a gRPC call. A cross-site page cannot send one, because this content type needs a CORS preflight.
 pub fn is_grpc<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(CONTENT_TYPE);
     request.version() >= Version::HTTP_2

@@ -1,4 +1,4 @@
-//! How a connection's bytes travel: directly or through a tunnel. TLS and HTTP/2 run above either, end to end.
+//! A connection's network path: direct or tunnelled. TLS and HTTP/2 run end to end over either.
 
 use std::{
     fmt,

@@ -18,7 +18,7 @@ const SECRET_BYTES_MIN: usize = 16;
 /// it can be replaced by rolling restarts.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterSecret {
-    /// What travels in place of each secret. There is at least one.
+    /// The tokens that are sent in place of the secrets. Never empty.
     tokens: Vec<blake3::Hash>,
     is_required: bool,
 }
@@ -48,7 +48,7 @@ impl ClusterSecret {
     pub fn verify(&self, header: Option<&[u8]>) -> Result<(), ClusterError> {
         let what = match header.map(blake3::Hash::from_hex) {
             None if !self.is_required => return Ok(()),
-            // Hashes of this kind are compared in constant time.
+            // `blake3::Hash` compares in constant time.
             Some(Ok(token)) if self.tokens.contains(&token) => return Ok(()),
             None => "only a node may make this call, and the caller has no cluster secret",
             Some(_) => "only a node may make this call, and the caller has another cluster secret",

@@ -9,7 +9,7 @@ use tonic::{Status, codegen::http::Response, service::Routes, transport::Endpoin
 #[cfg(not(madsim))]
 use {
     super::{LIVE_PATH, METRICS_PATH, READY_PATH, is_grpc},
-    crate::net::Visitor,
+    crate::net::ConnectionInfo,
     tonic::codegen::http::{Request, Uri, header::USER_AGENT},
 };
 
@@ -20,17 +20,17 @@ use crate::{
     wire::errors,
 };
 
-/// Bytes one stream may send ahead of its reader.
+/// The HTTP/2 flow-control window of a stream.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// Bytes all streams of a connection may send ahead of their readers.
+/// The HTTP/2 flow-control window of a connection.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// How nodes name themselves in their calls to each other.
+/// The user agent of calls between nodes.
 const MEMBER_AGENT: &str = "kotoba-node";
-/// Where calls are sent that are answered with [`ErrorCode::Busy`].
+/// Calls that are redirected here get [`ErrorCode::Busy`].
 #[cfg(not(madsim))]
 pub(crate) const BUSY_PATH: &str = "/busy";
-/// What tells whether a node serves is answered however busy it is.
+/// Health checks bypass admission control.
 #[cfg(not(madsim))]
 const HEALTH_PATH: &str = "/grpc.health.v1.Health/";
 
@@ -38,10 +38,10 @@ const HEALTH_PATH: &str = "/grpc.health.v1.Health/";
 #[derive(Debug, Error)]
 #[doc(hidden)]
 pub enum ServeError {
-    /// The address cannot be listened at.
+    /// Binding the address failed.
     #[error("cannot listen at {address}: {error}")]
     Bind { address: SocketAddr, error: io::Error },
-    /// The server ended by itself.
+    /// The server stopped unexpectedly.
     #[error("the server at {address} ended: {problem}")]
     Ended { address: SocketAddr, problem: String },
 }
@@ -56,22 +56,22 @@ impl From<ServeError> for ClusterError {
     }
 }
 
-/// An address that is being listened at; connections wait until [`Listener::serve`].
+/// A bound socket. Connections wait until [`Listener::serve`].
 #[derive(Debug)]
 pub struct Listener {
     pub(crate) listener: TcpListener,
     pub(crate) address: SocketAddr,
     /// Counts connections that were not served because there were too many.
     pub refused: Counter,
-    /// Counts those that are open.
+    /// The number of open connections.
     pub open: Gauge,
 }
 
 impl Listener {
-    /// Begins to listen. Port 0 takes any free one.
+    /// Binds `address`. Port 0 selects a free port.
     ///
     /// # Errors
-    /// Where the address is taken or not this machine's.
+    /// If the address is taken or not this machine's.
     pub async fn bind(address: SocketAddr) -> Result<Self, ServeError> {
         let bind = |error| ServeError::Bind { address, error };
         let listener = TcpListener::bind(address).await.map_err(bind)?;
@@ -79,15 +79,15 @@ impl Listener {
         Ok(Self { listener, address, refused: Counter::default(), open: Gauge::default() })
     }
 
-    /// Where it listens.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Answers calls until `shutdown` is done, then lets those under way finish.
+    /// Serves calls until `shutdown` completes, then drains those in flight.
     ///
     /// # Errors
-    /// Where the listener fails.
+    /// If the listener fails.
     pub async fn serve(
         self,
         routes: Routes,
@@ -99,55 +99,54 @@ impl Listener {
     }
 }
 
-/// A call whose message the transport refused is answered without any service having seen it: the
-/// answer gets the error's code and advice here.
-pub(crate) fn code_refusal<B>(mut response: Response<B>) -> Response<B> {
+/// Adds the error code and advice to the response if the transport rejected a message before any service saw it.
+pub(crate) fn add_error_code<B>(mut response: Response<B>) -> Response<B> {
     let refused = Status::from_header_map(response.headers());
     if let Some(coded) = refused.as_ref().and_then(errors::of_transport) {
-        // Where the text were no header the answer would stay as it was.
+        // If the text is not a valid header, the response stays unchanged.
         let _ = coded.add_header(response.headers_mut());
     }
     response
 }
 
-/// Sends calls away from the services that they may not reach.
+/// Redirects requests that must not reach a service.
 #[cfg(not(madsim))]
-pub(crate) fn check_entry<B>(mut request: Request<B>) -> Request<B> {
+pub(crate) fn filter_request<B>(mut request: Request<B>) -> Request<B> {
     let path = request.uri().path();
     if !is_grpc(&request) {
-        // It may be of a browser that a strange page makes send a write: it reaches no service.
+        // This may be a cross-site request from a browser (CSRF), so it must not reach a gRPC service.
         if ![METRICS_PATH, LIVE_PATH, READY_PATH, "/"].contains(&path) && !path.starts_with("/page/") {
             *request.uri_mut() = Uri::from_static("/not-found");
         }
-    } else if !path.starts_with(HEALTH_PATH) && !may_stay(&request) {
+    } else if !path.starts_with(HEALTH_PATH) && !is_admitted(&request) {
         *request.uri_mut() = Uri::from_static(BUSY_PATH);
     }
     request
 }
 
-/// Whether the connection of a call has a place among those that the node serves.
+/// Whether the call's connection has, or can get, a slot.
 #[cfg(not(madsim))]
-fn may_stay<B>(request: &Request<B>) -> bool {
-    let Some(visitor) = request.extensions().get::<Visitor>() else { return true };
-    if is_of_member(request) {
-        visitor.is_member();
+fn is_admitted<B>(request: &Request<B>) -> bool {
+    let Some(info) = request.extensions().get::<ConnectionInfo>() else { return true };
+    if is_from_member(request) {
+        info.admit_as_member();
     }
-    visitor.takes_place()
+    info.try_acquire_slot()
 }
 
-/// Whether a call says that another member makes it.
+/// Whether a call claims to come from another member.
 #[cfg(not(madsim))]
-pub(super) fn is_of_member<B>(request: &Request<B>) -> bool {
+pub(super) fn is_from_member<B>(request: &Request<B>) -> bool {
     request
         .headers()
         .get(USER_AGENT)
         .is_some_and(|agent| agent.as_bytes().starts_with(MEMBER_AGENT.as_bytes()))
 }
 
-/// How to reach `address` (`HOST:PORT`).
+/// Configures an endpoint for `address` (`HOST:PORT`).
 ///
 /// # Errors
-/// Where the address is none, or TLS cannot be set up.
+/// If the address is invalid, or TLS cannot be set up.
 pub fn endpoint(
     address: &str,
     tls: Option<&Tls>,

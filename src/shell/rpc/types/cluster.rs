@@ -1,4 +1,4 @@
-//! What the API says about a cluster.
+//! Cluster status and event types of the public API.
 
 use std::{fmt, time::Duration};
 
@@ -7,16 +7,16 @@ pub use kotoba_placement::{NodeId, PartitionId};
 
 use super::HealthProblem;
 
-/// What a node is in a group.
+/// A node's role in a Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum NodeRole {
     /// Follows a leader or waits for one.
     #[default]
     Follower,
-    /// Stands for election.
+    /// Campaigns for leadership.
     Candidate,
-    /// Leads.
+    /// Leads the group.
     Leader,
     /// Receives the log and does not vote.
     Learner,
@@ -45,7 +45,7 @@ pub struct NodeInfo {
     pub address: String,
     /// The port.
     pub port: u16,
-    /// What it is in the meta group.
+    /// Its role in the meta group.
     pub role: NodeRole,
     /// The partitions it holds a replica of.
     pub partitions: Vec<PartitionId>,
@@ -54,9 +54,9 @@ pub struct NodeInfo {
 /// An operation in the log of its partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogEntry<O = Operation> {
-    /// The term of the leader that took it.
+    /// The term of the leader that appended it.
     pub term: u64,
-    /// Its place in the log.
+    /// Its log index.
     pub index: u64,
     /// The operation.
     pub operation: O,
@@ -80,8 +80,7 @@ pub struct ClusterStats {
 }
 
 impl ClusterStats {
-    /// The share of members that are alive, a suspected one counting half: 1 is healthy, 0 is
-    /// nobody there. A cluster without members has a score of 0.
+    /// The fraction of members that are alive, with suspected ones counting half. It is 0 for a cluster without members.
     #[must_use]
     pub fn health_score(&self) -> f64 {
         if self.total_nodes == 0 {
@@ -91,16 +90,14 @@ impl ClusterStats {
         (alive / self.total_nodes as f64).clamp(0.0, 1.0)
     }
 
-    /// Whether a majority of all members is alive. Suspected members do not count: a promise must
-    /// not rest on them.
+    /// Whether a majority of all members is alive. Suspected members do not count.
     #[must_use]
     pub fn has_quorum(&self) -> bool {
         self.active_nodes > self.total_nodes / 2
     }
 
-    /// Whether everything keeps answering when any `failures` of the members that are alive now
-    /// fail at once: a majority of all members is left, and of each partition's replicas even if
-    /// all the failures, past and new, hit the same partition.
+    /// Whether the cluster stays available if any `failures` live members fail at once. A majority must remain of all members, and of each
+    /// partition's replicas even if all failures, past and new, hit the same partition.
     #[must_use]
     pub fn can_tolerate_failures(&self, failures: usize) -> bool {
         let keeps_majority = |members: usize, gone: usize| gone < members && members - gone > members / 2;
@@ -129,7 +126,7 @@ pub struct ReplicationHealth {
 pub enum ClusterEvent {
     /// A node became a member, or came back with a new data directory.
     NodeJoined(NodeId),
-    /// A node is no member any more.
+    /// A node is no longer a member.
     NodeLeft(NodeId),
     /// A node has been silent for longer than usual.
     NodeSuspected(NodeId),
@@ -141,7 +138,7 @@ pub enum ClusterEvent {
     LeaderElected(NodeId),
     /// A node leads this partition now.
     PartitionLeaderElected(PartitionId, NodeId),
-    /// The partition map changed: this is its epoch.
+    /// The partition map changed to this epoch.
     ConfigChanged(u64),
     /// A node is sick or a link is broken; also sent when the cause or the relay changes.
     ProblemDetected(HealthProblem),
@@ -155,7 +152,7 @@ pub enum ClusterEvent {
 pub struct ClusterStatus {
     /// The node that leads the meta group, where one is known.
     pub leader: Option<NodeId>,
-    /// Who is there.
+    /// Member counts.
     pub membership: ClusterStats,
     /// How far the replicas are behind.
     pub replication: ReplicationHealth,

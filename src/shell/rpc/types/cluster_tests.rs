@@ -12,7 +12,7 @@ fn stats(active: usize, suspected: usize, failed: usize, replication_factor: usi
 }
 
 #[test]
-fn health_is_the_share_of_the_living() {
+fn health_is_the_fraction_of_live_members() {
     for (stats, score) in [
         (stats(3, 0, 0, 3), 1.0),
         (stats(1, 1, 0, 3), 0.75),

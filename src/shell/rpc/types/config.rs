@@ -1,9 +1,8 @@
-//! How a cluster and a node are set up.
+//! Cluster and node configuration.
 //!
-//! [`ClusterConfig`], [`MembershipConfig`] and [`ReplicationConfig`] are exhaustive; users
-//! write them as full literals, so they never gain a field. Everything else that can be tuned is in
-//! [`Tuning`] and [`TlsConfig`]. Every type has a `Default`, every duration and size says its unit,
-//! and `check` says in one sentence what cannot work.
+//! [`ClusterConfig`], [`MembershipConfig`] and [`ReplicationConfig`] are exhaustive: users write them as full literals, so they never gain
+//! a field. All other settings are in [`Tuning`] and [`TlsConfig`]. Every type has a `Default`, every duration and size states its unit,
+//! and `check` reports an invalid setting in one sentence.
 #![expect(clippy::disallowed_types, reason = "the public API gives ClusterConfig.nodes this type")]
 
 use std::{collections::HashMap, fmt, path::PathBuf, time::Duration};
@@ -14,7 +13,7 @@ use kotoba_placement::REPLICATION_FACTOR_MAX;
 
 use super::cluster::{NodeId, NodeInfo};
 
-/// A setting that cannot work.
+/// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     /// The setting, as in `raft.election_timeout`.
@@ -31,15 +30,14 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// The cluster as a whole. It takes effect when the cluster begins; afterwards the meta group
-/// decides.
+/// The initial configuration, used at bootstrap. Afterwards the meta group's state applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
-    /// The nodes to begin with, this one included. Empty: this node is the cluster.
+    /// The initial members, including this node. Empty means a single-node cluster.
     pub nodes: HashMap<NodeId, NodeInfo>,
-    /// Replicas of each partition. A target: with fewer nodes there are as many as nodes.
+    /// The target number of replicas per partition, capped by the number of nodes.
     pub replication_factor: usize,
-    /// Partitions the data is spread over. Never changes while the cluster lives.
+    /// The number of partitions. It is fixed for the cluster's lifetime.
     pub partition_count: usize,
 }
 
@@ -50,10 +48,10 @@ impl Default for ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Whether a cluster can begin like this.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// The first setting that cannot work.
+    /// The first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         within("partition_count", self.partition_count, 1, PARTITIONS_MAX as usize)?;
         within("replication_factor", self.replication_factor, 1, REPLICATION_FACTOR_MAX as usize)?;
@@ -69,11 +67,10 @@ impl ClusterConfig {
     }
 }
 
-/// Who is in the cluster and how alive. These figures decide about suspicion and failure in
-/// seconds; leadership is decided by [`RaftTuning`] in milliseconds.
+/// Gossip and failure detection, which work in seconds. Elections work in milliseconds and follow [`RaftTuning`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipConfig {
-    /// How often a node shows the others that it lives.
+    /// How often a node sends heartbeats.
     pub heartbeat_interval: Duration,
     /// How often silent nodes are checked against `failure_timeout`; at least once in that time.
     pub failure_detection_interval: Duration,
@@ -81,7 +78,7 @@ pub struct MembershipConfig {
     pub max_missed_heartbeats: u32,
     /// How long a node must be silent to count as failed.
     pub failure_timeout: Duration,
-    /// How often nodes tell each other what they know.
+    /// How often nodes gossip.
     pub gossip_interval: Duration,
 }
 
@@ -98,10 +95,10 @@ impl Default for MembershipConfig {
 }
 
 impl MembershipConfig {
-    /// Whether these figures can work together.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// The first setting that cannot work.
+    /// The first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         positive("membership.heartbeat_interval", self.heartbeat_interval)?;
         positive("membership.failure_detection_interval", self.failure_detection_interval)?;
@@ -123,21 +120,19 @@ impl MembershipConfig {
 pub struct ReplicationConfig {
     /// Replicas of each partition; [`ClusterConfig::replication_factor`] decides where both are given.
     pub replication_factor: usize,
-    /// Attempts to deliver, one every `queue_processing_interval`, before a partition is left alone for longer. Never a reason
-    /// to discard a write.
+    /// Delivery attempts, one per `queue_processing_interval`, before backing off from a partition. A write is never discarded.
     pub max_retries: u32,
     /// The pause between later attempts.
     pub status_check_interval: Duration,
     /// The pause between the first attempts.
     pub queue_processing_interval: Duration,
-    /// How often the replicas of each partition are compared, where something was written since (5 min). One that holds
-    /// another state than a majority is replaced. Zero: never.
+    /// How often the replicas of a partition are compared, if it was written to since (5 min). A replica that differs from the majority is
+    /// replaced. Zero: never.
     pub full_sync_interval: Duration,
     /// The replication lag from which the cluster is reported as unhealthy.
     pub node_failure_timeout: Duration,
-    /// Fault injection: the share of replication messages that a simulator lets fail (`kotoba-sim run
-    /// --failure-rate`). **A node ignores it**, in production and everywhere else; it is checked to be
-    /// a share of 1 and nothing reads it.
+    /// Fault injection: the fraction of replication messages that a simulator drops (`kotoba-sim run --failure-rate`). **A node always
+    /// ignores it**, and only checks that it is between 0 and 1.
     pub failure_rate: f32,
 }
 
@@ -156,10 +151,10 @@ impl Default for ReplicationConfig {
 }
 
 impl ReplicationConfig {
-    /// Whether these figures can work together.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// The first setting that cannot work.
+    /// The first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         within(
             "replication.replication_factor",
@@ -194,10 +189,10 @@ pub struct Tuning {
 }
 
 impl Tuning {
-    /// Whether these figures can work together.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// The first setting that cannot work.
+    /// The first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.raft.check()?;
         self.log.check()?;
@@ -206,30 +201,27 @@ impl Tuning {
     }
 }
 
-/// Elections and replication. All nodes of a cluster should have the same figures, but for `election_delay`.
+/// Elections and replication. All nodes of a cluster should have the same values, except for `election_delay`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftTuning {
-    /// How often a leader shows its followers that it lives (100 ms).
+    /// How often a leader sends heartbeats (100 ms).
     pub heartbeat_interval: Duration,
-    /// How long a follower waits for its leader before it asks for an election (500 ms). Each wait
-    /// is drawn from this to twice this, so that not all stand at once.
+    /// How long a follower waits for its leader before it starts an election (500 ms). Each wait is randomized between this and twice this,
+    /// to avoid split votes.
     pub election_timeout: Duration,
-    /// How long the leader of a group without work may be silent (10 s). Nodes still tell each other ten times
-    /// a second that they live, so the death of one is noticed as soon as ever. Zero: never silent.
+    /// How long the leader of an idle group may send no heartbeats (10 s). Nodes still exchange node-level heartbeats ten times a second,
+    /// so failure detection is no slower. Zero disables hibernation.
     pub hibernation: Duration,
-    /// How much longer than others this node waits for a leader before it asks for an election: an
-    /// `election_timeout` at most (0). Such a node leads only where nobody else can, and others take over from
-    /// it when the cluster has been quiet for a while: for one that is far from the clients, or slow. Configuration files call
-    /// it `election_delay`.
+    /// Added to this node's election timeout, and at most `election_timeout` (0). Use it for a node that is slow or far from the clients:
+    /// it leads only if no other node can, and others take over once the cluster has been quiet for a while.
     pub election_delay: Duration,
     /// Payload bytes of applied entries that are kept for followers that lag, per group (4 MiB).
     /// One that lags further receives a snapshot.
     pub keep_bytes: u64,
-    /// Where clients read by lease: for how long followers promise to elect nobody else (250 ms). A killed
-    /// leader is replaced that much later, at most. Zero: such reads are confirmed like any other.
+    /// With lease reads, how long followers promise not to elect another leader (250 ms). Failover takes at most that much longer. Zero:
+    /// lease reads are confirmed like other reads.
     pub lease_promise: Duration,
-    /// How much faster or slower than true time the clock of any node may run, in parts per million
-    /// (100,000: a tenth). Reads by lease rest on it.
+    /// The maximum clock drift of any node, in parts per million (100,000, or 10 %). Lease reads depend on this bound.
     pub clock_drift_ppm: u32,
 }
 
@@ -289,12 +281,12 @@ pub struct LogTuning {
     /// Bytes of recent entries kept in memory for followers and the state machine (32 MiB, all
     /// groups together).
     pub cache_bytes: u64,
-    /// Bytes the log may take on disk before the graph store is made durable out of turn, so that the
-    /// log can forget (256 MiB). Up to four times as many while a follower is sent the state: it will need what follows.
+    /// The log size at which the graph store is flushed early, so that the log can be truncated (256 MiB). The log may grow to four times
+    /// this while a follower receives a snapshot, since it will need the entries that follow.
     pub disk_budget_bytes: u64,
-    /// Bytes of the disk that are left free: with less, the node takes no writes and leads nothing (256 MiB).
+    /// Disk space to keep free. With less, the node accepts no writes and leads no group (256 MiB).
     pub disk_reserve_bytes: u64,
-    /// How often a node without room looks whether there is some again (500 ms).
+    /// How often a node with a full disk checks for free space (500 ms).
     pub disk_full_poll_interval: Duration,
 }
 
@@ -337,15 +329,15 @@ impl LogTuning {
 /// The graph store: sorted tables on disk. Its flushes may be lazy: the log makes writes durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreTuning {
-    /// Memory for reading: half of it for blocks of tables, half for which nodes live (32 MiB).
+    /// Read cache: half for table blocks, half for the liveness of graph nodes (32 MiB).
     pub cache_bytes: u64,
-    /// Bytes of memory for what is not in a table on disk yet (64 MiB). When they are used up, writes wait for the disk.
+    /// Memory for writes that are not yet in a table on disk (64 MiB). When it is full, writes stall.
     pub write_buffer_bytes: u64,
     /// Bits of bloom filter per key (10: about 1 % of look-ups of absent keys touch the disk).
     pub bloom_bits_per_key: u32,
     /// Compactions that may run at once (2). With more than one, flushed tables do not wait for a long compaction.
     pub compaction_threads: usize,
-    /// How often the log is told what of it the store has on disk, and may forget that (10 s).
+    /// How often the store's durable index is reported to the log, which may then be truncated (10 s).
     pub persist_interval: Duration,
 }
 
@@ -374,21 +366,21 @@ impl StoreTuning {
 /// Connections and requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkTuning {
-    /// How long a connection may take to come about (1 s).
+    /// The timeout for establishing a connection (1 s).
     pub connect_timeout: Duration,
-    /// How often a silent connection is pinged (1 s).
+    /// How often an idle connection is pinged (1 s).
     pub keep_alive_interval: Duration,
-    /// How long that sign may take (2 s).
+    /// The timeout for a ping's reply (2 s).
     pub keep_alive_timeout: Duration,
-    /// The pause before the first new attempt to reach a peer (20 ms); it doubles with each.
+    /// The initial backoff for reconnecting to a peer (20 ms). It doubles with each attempt.
     pub reconnect_backoff_min: Duration,
-    /// The longest such pause (1 s).
+    /// The maximum backoff (1 s).
     pub reconnect_backoff_max: Duration,
-    /// What all snapshots together that a node sends may take of its network, in bytes a second (0: all there is).
+    /// The rate limit for all snapshots that a node sends, in bytes per second (0: unlimited).
     pub snapshot_bytes_per_second: u64,
     /// How long a request may wait for its outcome before it is answered as unknown (5 s).
     pub request_timeout: Duration,
-    /// How long a graceful stop waits for requests under way (5 s).
+    /// How long a graceful shutdown waits for requests in flight (5 s).
     pub shutdown_timeout: Duration,
 }
 
@@ -426,7 +418,7 @@ impl NetworkTuning {
     }
 }
 
-/// Mutual TLS, between nodes and for clients: both sides show a certificate of the same authority.
+/// Mutual TLS for nodes and clients: both sides present a certificate from the same authority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
     /// This side's certificate chain, PEM.
@@ -438,10 +430,10 @@ pub struct TlsConfig {
 }
 
 impl TlsConfig {
-    /// All three files or none: `None` where none is given.
+    /// Takes all three files, or returns `None` if none is given.
     ///
     /// # Errors
-    /// Where only some are given.
+    /// If only some are given.
     pub fn from_parts(
         cert: Option<PathBuf>,
         key: Option<PathBuf>,

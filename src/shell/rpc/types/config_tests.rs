@@ -32,7 +32,7 @@ fn defaults_are_the_specification_s_and_can_work() {
 }
 
 #[test]
-fn a_cluster_that_cannot_begin_is_refused_with_the_setting_s_name() {
+fn an_invalid_cluster_config_names_the_setting() {
     let entry = |key: &str, id: &str| {
         let info = NodeInfo {
             id: id.into(),
@@ -59,7 +59,7 @@ fn a_cluster_that_cannot_begin_is_refused_with_the_setting_s_name() {
 }
 
 #[test]
-fn figures_that_do_not_fit_together_are_refused() {
+fn inconsistent_settings_are_refused() {
     let with = |change: fn(&mut Tuning)| {
         let mut tuning = Tuning::default();
         change(&mut tuning);
@@ -82,7 +82,7 @@ fn figures_that_do_not_fit_together_are_refused() {
 }
 
 #[test]
-fn membership_and_replication_figures_are_checked() {
+fn membership_and_replication_settings_are_checked() {
     let membership = MembershipConfig { failure_timeout: Duration::from_millis(1), ..Default::default() };
     let error = membership.check().expect_err("shorter than a heartbeat");
     assert_eq!(

@@ -1,4 +1,4 @@
-//! How fresh an answer must be, what that may rest on, and how old it is.
+//! Consistency levels of single reads, session tokens, and staleness.
 
 use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
@@ -8,26 +8,26 @@ use kotoba_placement::PartitionId;
 
 use super::Receipt;
 
-/// How fresh an answer must be.
+/// The consistency level of a read.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub enum Consistency {
-    /// Linearizable: includes everything that was acknowledged before the question.
+    /// Linearizable: includes every write that was acknowledged before the read began.
     #[default]
     Strong,
     /// Read your writes: includes everything the token has seen, from any replica.
     Session(SessionToken),
-    /// Whatever the asked node has. It may not have heard of what exists; [`Staleness`] says how old that is.
+    /// Reads the node's local state, which may miss committed writes. [`Staleness`] says how old it is.
     Eventual,
 }
 
-/// How a question is to be answered. Each question may choose anew.
+/// Options of one read.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ReadOptions {
     /// How fresh the answer must be.
     pub consistency: Consistency,
-    /// What a strong answer may rest on.
+    /// How a strong read is confirmed.
     pub mode: ReadMode,
-    /// Who reads the entity.
+    /// Which node serves the read.
     pub place: ReadPlace,
 }
 
@@ -37,28 +37,28 @@ impl From<Consistency> for ReadOptions {
     }
 }
 
-/// Who reads an entity that has a replica on the asked node.
+/// Which node reads an entity if the contacted node has a replica of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ReadPlace {
-    /// The asked node. Its leader is only asked for an index.
+    /// The contacted node, which only asks the leader for a read index.
     #[default]
     Here,
-    /// The node that leads the partition, where one is known to.
+    /// The partition's leader, if it is known.
     Leader,
 }
 
-/// What a client has seen: an index for each partition's log. A read with it includes all of that,
-/// whichever node answers. Prints as `PARTITION:INDEX,…`.
+/// The highest log index that a client has seen in each partition. A read with the token includes those entries, on any node. Prints as
+/// `PARTITION:INDEX,…`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct SessionToken(BTreeMap<PartitionId, u64>);
 
 impl SessionToken {
-    /// Remembers an operation of the client.
+    /// Records a write of the client.
     pub fn wrote(&mut self, receipt: &Receipt) {
         self.saw(receipt.partition, receipt.index);
     }
 
-    /// Remembers what an answer included.
+    /// Records the index that a read observed.
     pub fn saw(&mut self, partition: PartitionId, index: u64) {
         let known = self.0.entry(partition).or_default();
         *known = index.max(*known);
@@ -106,15 +106,15 @@ impl FromStr for SessionToken {
 /// How old an answer may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Staleness {
-    /// It includes everything that was acknowledged longer ago than this. `None` where that is not known: nobody
-    /// has confirmed the state it was read from yet.
+    /// The result includes every write that was acknowledged longer ago than this. `None`: unknown, because the replica's state has not
+    /// been confirmed yet.
     pub age: Option<Duration>,
     /// Operations that are known to be committed and are not included.
     pub entries: u64,
 }
 
 impl Staleness {
-    /// That of an answer made from two.
+    /// The staleness of a result that combines two reads.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let age = self.age.zip(other.age).map(|(one, another)| one.max(another));
@@ -132,12 +132,12 @@ impl fmt::Display for Staleness {
     }
 }
 
-/// An answer, and how old it may be.
+/// The result of a read, and its staleness.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer<T> {
-    /// What was asked for.
+    /// The result.
     pub value: T,
-    /// `None` for a strong answer, which was the latest when it was asked for.
+    /// `None` for a strong read.
     pub staleness: Option<Staleness>,
 }
 
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_comes_back_from_its_text_and_never_forgets() {
+    fn a_token_round_trips_and_is_monotonic() {
         let mut token = SessionToken::default();
         assert_eq!(token.to_string().parse(), Ok(token.clone()));
         token.saw(PartitionId(5), 2);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_two_is_as_old_as_the_older_one() {
+    fn combined_staleness_is_that_of_the_older_read() {
         let of = |age: Option<u64>, entries| Staleness { age: age.map(Duration::from_millis), entries };
         assert_eq!(of(Some(5), 1).and(of(Some(9), 2)), of(Some(9), 3));
         assert_eq!(of(Some(5), 1).and(of(None, 0)), of(None, 1), "what is not known may be anything");

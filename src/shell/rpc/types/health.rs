@@ -9,7 +9,7 @@ use kotoba_placement::{
 
 use super::NodeId;
 
-/// How the two kinds of problem begin among the warnings of `status`.
+/// The prefixes of the two kinds of problem in the warnings of `status`.
 const SICK: &str = "sick (";
 const BROKEN_LINK: &str = "broken link (";
 
@@ -96,7 +96,7 @@ impl HealthProblem {
         warning.starts_with(SICK) || warning.starts_with(BROKEN_LINK)
     }
 
-    /// The name of the cause, where a node's warnings say that it is sick.
+    /// The name of the cause, if a node's warnings say that it is sick.
     #[doc(hidden)]
     pub fn sickness_in(warnings: &[String]) -> Option<&str> {
         warnings.iter().find_map(|warning| Some(warning.strip_prefix(SICK)?.split_once(')')?.0))

@@ -1,4 +1,4 @@
-//! What applications say and are told: settings, questions, answers.
+//! The public API's settings, requests and responses.
 
 pub mod cluster;
 pub mod config;

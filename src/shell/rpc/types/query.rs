@@ -1,4 +1,4 @@
-//! What can be asked of the graph, and how the answers look.
+//! Graph queries and their results.
 
 use bytes::Bytes;
 use kotoba_graph::{Cid, Properties, Value};
@@ -11,11 +11,11 @@ pub struct Entity {
     pub cid: Cid,
     /// The CID of this version.
     pub version: Cid,
-    /// It was deleted, or is an edge one of whose ends was.
+    /// Whether it was deleted, or is an edge with a deleted endpoint.
     pub deleted: bool,
-    /// Its life: 1 when first created, one more with each creation after a deletion.
+    /// Starts at 1, and increases each time the entity is created again after a deletion.
     pub generation: u64,
-    /// Its properties; none where it is deleted.
+    /// Its properties; empty if it is deleted.
     pub properties: Properties,
     /// Whether it is a node or an edge, and what only that kind has.
     pub kind: EntityKind,
@@ -33,11 +33,11 @@ pub enum EntityKind {
     },
     /// An edge.
     Edge {
-        /// What it means.
+        /// Its label.
         label: String,
-        /// The node it leaves.
+        /// The source node.
         source: Cid,
-        /// The node it enters.
+        /// The target node.
         target: Cid,
     },
 }
@@ -45,10 +45,10 @@ pub enum EntityKind {
 /// Which edges of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Direction {
-    /// Those that leave it.
+    /// Outgoing edges.
     #[default]
     Out,
-    /// Those that enter it.
+    /// Incoming edges.
     In,
     /// All of them.
     Both,
@@ -61,7 +61,7 @@ pub struct Neighbor {
     pub edge: Cid,
     /// The edge's label.
     pub label: String,
-    /// Whether the edge enters the node that was asked about, or else leaves it.
+    /// Whether the edge points to the queried node.
     pub incoming: bool,
     /// The node at the other end.
     pub node: Cid,
@@ -72,13 +72,13 @@ pub struct Neighbor {
 pub struct Version {
     /// The CID of the version's block.
     pub version: Cid,
-    /// It is the end of a life.
+    /// Whether this version is a tombstone.
     pub deleted: bool,
-    /// The life it belongs to.
+    /// The generation that it belongs to.
     pub generation: u64,
     /// All properties as of this version.
     pub properties: Properties,
-    /// Where in the partition's log the operation stands that made it.
+    /// The log index of the operation that wrote it.
     pub index: u64,
 }
 
@@ -94,13 +94,13 @@ impl From<kotoba_graph::read::VersionRecord> for Version {
     }
 }
 
-/// A question. Those that name no entity are answered by reading every partition: they take time
-/// in proportion to the graph, but for a property that only nodes with labels have.
+/// A query. One that names no entity scans every partition and takes time proportional to the graph, except for a property that only
+/// labelled nodes have.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Query {
     /// One entity.
     Get(Cid),
-    /// The edges with this label, and the nodes they leave.
+    /// The edges with this label, and their source nodes.
     ByLabel(String),
     /// The nodes and edges that have this property with this value.
     ByProperty {
@@ -120,18 +120,18 @@ pub enum Query {
     },
 }
 
-/// A question and where it is answered. (Strong consistency in both cases.)
+/// A query and its scope. Both variants are strongly consistent.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DistributedQuery {
     /// In the partition of the entity that the query names: [`Query::Get`] of a node, or the
     /// outgoing [`Query::Neighbors`] of one.
     SinglePartition {
-        /// The question.
+        /// The query.
         query: Query,
     },
     /// In all partitions.
     MultiPartition {
-        /// The question.
+        /// The query.
         query: Query,
     },
 }
@@ -147,8 +147,7 @@ pub struct QueryResult {
     /// ([`ANSWER_ENTITIES_MAX`](kotoba_base::limits::ANSWER_ENTITIES_MAX),
     /// [`ANSWER_BYTES_MAX`](kotoba_base::limits::ANSWER_BYTES_MAX)).
     pub cut: bool,
-    /// Of [`Query::ByLabel`] and [`Query::ByProperty`]: where the rest begins, for
-    /// `execute_query_from`; empty where nothing is left.
+    /// For [`Query::ByLabel`] and [`Query::ByProperty`]: the cursor for `execute_query_from`. Empty if nothing is left.
     pub resume: Bytes,
 }
 

@@ -14,7 +14,7 @@ pub enum ReadLevel {
     Strong,
     /// It includes the transactions of a [`Bookmark`].
     Session,
-    /// Whatever the node can serve by itself.
+    /// Any snapshot that the node can serve locally.
     Eventual,
 }
 
@@ -41,7 +41,7 @@ impl FromStr for ReadLevel {
     }
 }
 
-/// Names a state of the graph, for any node of its cluster. A greater one includes the lesser, and the default includes nothing.
+/// Identifies a snapshot on any node of its cluster. A greater bookmark includes a lesser one, and the default includes nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bookmark(#[doc(hidden)] pub u64);
 
@@ -68,7 +68,7 @@ impl FromStr for Bookmark {
 pub struct QueryOptions {
     /// How recent it must be.
     pub level: ReadLevel,
-    /// Its greatest [age](Freshness::age). A bound that cannot be met is an error, which may be retried.
+    /// Its maximum [age](Freshness::age). A bound that cannot be met is a retryable error.
     pub max_staleness: Option<Duration>,
     /// What it includes at [`ReadLevel::Session`].
     pub after: Bookmark,
@@ -81,7 +81,7 @@ impl QueryOptions {
         Self { level: ReadLevel::Session, after, ..Self::default() }
     }
 
-    /// Reads that the node serves by itself.
+    /// Reads that the node serves locally.
     #[must_use]
     pub fn eventual(max_staleness: Option<Duration>) -> Self {
         Self { level: ReadLevel::Eventual, max_staleness, ..Self::default() }
@@ -107,9 +107,9 @@ impl QueryOptions {
 pub struct Freshness {
     /// The level that it ran at.
     pub level: ReadLevel,
-    /// It includes all that was acknowledged more than this long before its transaction began. `None`: that is not known.
+    /// The snapshot includes every commit acknowledged more than this long before its transaction began. `None`: unknown.
     pub age: Option<Duration>,
-    /// Includes what it has read and written.
+    /// Covers the statement's reads and writes.
     pub bookmark: Bookmark,
 }
 

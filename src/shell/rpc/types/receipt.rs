@@ -1,11 +1,11 @@
-//! What an operation gives back.
+//! The result of a single write.
 
 use std::fmt;
 
 use kotoba_graph::Cid;
 use kotoba_placement::PartitionId;
 
-/// The answer to an operation that was carried out. Prints as the entity's CID.
+/// The result of an applied operation. Prints as the entity's CID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Receipt {
     /// The entity's identity.
@@ -14,8 +14,8 @@ pub struct Receipt {
     pub version: Cid,
     /// The partition it lives in.
     pub partition: PartitionId,
-    /// Where in the partition's log the operation stands. A read with a [`SessionToken`](super::SessionToken)
-    /// that remembers this receipt sees it on any replica.
+    /// The operation's log index. A read with a [`SessionToken`](super::SessionToken) that has recorded this receipt sees it on any
+    /// replica.
     pub index: u64,
 }
 

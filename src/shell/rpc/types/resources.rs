@@ -39,10 +39,10 @@ pub struct ResourceLimits {
 }
 
 impl ResourceLimits {
-    /// Whether these figures can work.
+    /// Validates the limits.
     ///
     /// # Errors
-    /// The first setting that cannot work.
+    /// The first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         let sizes = [
             ("memory", self.memory_bytes, 64 << 20),
@@ -106,7 +106,7 @@ pub enum FullCopy {
     Auto,
     /// While the graph fits.
     Always,
-    /// Never: statements read the partitions where they are.
+    /// Never: statements read from the partitions' replicas.
     Never,
 }
 

@@ -7,7 +7,7 @@ use kotoba_query::Privilege;
 use serde::{Deserialize, Serialize};
 
 /// What a user may do. Each role includes those before it.
-// A role is stored as its place in this list.
+// A role is stored as its position in this list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]

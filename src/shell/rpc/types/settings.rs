@@ -14,7 +14,7 @@ const DEFER_UNIQUENESS: &str = "bolt_defer_uniqueness";
 const REBUILD_AFTER: &str = "rebuild_after";
 const REPLAY: &str = "replay_transactions";
 const SKIP_UNCHANGED: &str = "skip_unchanged_writes";
-/// The ids of the clusters whose backups this one descends from. It is no admin's to change.
+/// The ids of the clusters whose backups this one descends from. Admins cannot change it.
 const RESTORED_FROM: &str = "restored_from";
 const ANCESTORS_MAX: usize = 16;
 
@@ -55,7 +55,7 @@ impl<T> Setting<T> {
 pub struct ClusterSettings(BTreeMap<String, String>);
 
 impl ClusterSettings {
-    /// Those in force. The levels of earlier releases have no register for them, and imply their defaults.
+    /// The settings in effect. The feature levels of earlier releases have no settings register, and imply those releases' defaults.
     pub fn at_level(level: FeatureLevel, registers: &Registers) -> Self {
         Self::decode(Registers::implied_settings(level).unwrap_or_else(|| registers.get(Register::Settings)))
     }

@@ -1,4 +1,4 @@
-//! What a statement of Cypher gives back.
+//! The result of a Cypher statement.
 
 use std::sync::Arc;
 

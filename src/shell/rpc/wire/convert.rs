@@ -1,4 +1,4 @@
-//! Between the wire's values and operations and the graph's.
+//! Conversions between protobuf and the graph's values and operations.
 #![expect(clippy::disallowed_types, reason = "protobuf maps and the public API's properties are hash maps")]
 
 use std::{
@@ -16,7 +16,7 @@ use kotoba_graph::{
 
 use crate::types::Staleness;
 
-/// The CID that a text of a request stands for.
+/// Parses a CID in a request.
 pub fn cid(text: &str) -> Result<Cid, ClusterError> {
     text.parse().map_err(|error| {
         // A hostile text may be long.
@@ -25,15 +25,14 @@ pub fn cid(text: &str) -> Result<Cid, ClusterError> {
     })
 }
 
-/// A number of a request as what it stands for, where this version knows it.
+/// Decodes a protobuf enum value, and fails if this version does not know it.
 pub fn known<T: TryFrom<i32>>(number: i32, field: &str) -> Result<T, ClusterError> {
     T::try_from(number).map_err(|_| {
         super::errors::malformed(format!("the request's {field} is {number}, which means nothing"))
     })
 }
 
-/// The canonical operation that a request stands for. The generation of an edge's target is still
-/// to be filled in.
+/// Decodes an operation into its canonical form. The generation of an edge's target is still to be filled in.
 pub fn operation_from_wire(operation: v1::Operation) -> Result<GraphOperation, ClusterError> {
     let kind = operation.kind.ok_or_else(|| super::errors::malformed("the request's operation is empty"))?;
     let mut details = OperationDetails::default();
@@ -118,7 +117,7 @@ fn in_property(name: &str, error: &ClusterError) -> ClusterError {
 /// An operation for the wire.
 ///
 /// # Errors
-/// Where a node's first block cannot be read.
+/// If a node's first block cannot be read.
 pub fn operation_to_wire(operation: GraphOperation) -> Result<v1::Operation, ClusterError> {
     let texts = |names: BTreeSet<String>| names.into_iter().collect();
     let kind = match operation {
@@ -173,7 +172,7 @@ pub fn check_depth(operation: &v1::Operation) -> Result<(), ClusterError> {
     }
 }
 
-/// The same for one value.
+/// Like `check_depth`, for one value.
 pub fn check_value_depth(value: &v1::Value) -> Result<(), ClusterError> {
     let fits = is_nested_within(value, VALUE_DEPTH_MAX);
     if fits { Ok(()) } else { Err(of_value(ValueError::TooDeep)) }
@@ -200,7 +199,7 @@ fn is_nested_within(value: &v1::Value, depth: usize) -> bool {
     }
 }
 
-/// The value that a wire value stands for.
+/// Decodes a property value.
 pub(crate) fn property_from_wire(wire: v1::Value) -> Result<Value, ClusterError> {
     value_from_wire(wire, VALUE_DEPTH_MAX)
 }
@@ -262,7 +261,7 @@ pub fn properties_from_wire(wire: HashMap<String, v1::Value>) -> Result<Properti
 }
 
 pub fn staleness_to_wire(staleness: Staleness) -> v1::Staleness {
-    // Rounded up: an answer is never older than it says.
+    // Round up, so that the reported age is an upper bound.
     let millis = |age: Duration| u64::try_from(age.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
     v1::Staleness { age_millis: staleness.age.map(millis), entries: staleness.entries }
 }
@@ -305,7 +304,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// Maps within maps: of all values the ones that take most of a decoder's depth.
+    /// Nested maps, which use the most of a decoder's recursion limit.
     fn nested(depth: usize) -> v1::Value {
         (0..depth).fold(v1::Value { kind: Some(value::Kind::IntValue(0)) }, |inner, _| {
             let map = v1::MapValue { entries: HashMap::from([("m".to_owned(), inner)]) };

@@ -173,7 +173,7 @@ pub fn change_from_wire(change: v1::Change) -> Option<Change> {
     CHANGES.iter().find(|(_, wire)| *wire == change).map(|(ours, _)| *ours)
 }
 
-/// What an operation gave back.
+/// Decodes the result of a single write.
 #[expect(clippy::needless_pass_by_value, reason = "an answer is read once")]
 pub fn receipt_from_wire(response: v1::ClientResponse) -> Result<Receipt, ClusterError> {
     if !response.success {

@@ -11,7 +11,7 @@ pub const CODE_KEY: &str = "kdb-error-code";
 #[cfg(feature = "node")]
 pub const UNFIT_KEY: &str = "kdb-unfit";
 
-/// The status that stands for an error.
+/// Converts an error to a gRPC status.
 pub fn status(error: &ClusterError) -> Status {
     let code = match error.code().grpc_code() {
         GrpcCode::InvalidArgument => Code::InvalidArgument,
@@ -32,13 +32,12 @@ pub fn status(error: &ClusterError) -> Status {
     status
 }
 
-/// Gives its code to a status by which the transport refused a message that no service has seen: it
-/// could not be read, or was too large. `None` for every other status.
+/// Adds an error code to a status with which the transport rejected an undecodable or oversized message. `None` for any other status.
 pub fn of_transport(status: &Status) -> Option<Status> {
     if status.metadata().contains_key(CODE_KEY) {
         return None;
     }
-    // The transport tells these apart by their texts alone; tests hold it to them.
+    // tonic distinguishes these cases only by their text, which tests pin.
     let message = status.message();
     let error = match (status.code(), message.strip_prefix(UNREADABLE)) {
         (Code::Internal, Some(reason)) if reason.ends_with("recursion limit reached") => ClusterError::new(
@@ -62,10 +61,10 @@ pub fn of_transport(status: &Status) -> Option<Status> {
     Some(self::status(&error))
 }
 
-/// How the transport begins to say that a message cannot be decoded.
+/// The prefix of the transport's decoding errors.
 const UNREADABLE: &str = "failed to decode Protobuf message: ";
 
-/// The error that a status of another node stands for.
+/// Converts another node's status to an error.
 pub fn of_status(status: &Status) -> ClusterError {
     let code = status.metadata().get(CODE_KEY).and_then(|value| value.to_str().ok());
     if let Some(code) = code {
@@ -76,7 +75,7 @@ pub fn of_status(status: &Status) -> ClusterError {
         Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Unknown | Code::Aborted => {
             ErrorCode::Network
         }
-        // No node has sent a status that has a cause: HTTP/2 has ended the stream or the connection.
+        // A status with a source is local, not from a node: HTTP/2 closed the stream or the connection.
         Code::Internal if std::error::Error::source(status).is_some() => ErrorCode::Network,
         Code::ResourceExhausted | Code::OutOfRange => ErrorCode::TooLarge,
         Code::Unauthenticated => ErrorCode::Tls,
@@ -93,13 +92,13 @@ pub fn of_status(status: &Status) -> ClusterError {
     ClusterError::new(code, what)
 }
 
-/// The same for a call that changes something: it may have done so unless the other node says that it did not.
+/// Like `of_status`, for a write. The outcome is unknown unless the other node says that nothing changed.
 pub fn of_write(status: &Status) -> ClusterError {
     let error = of_status(status);
     if status.metadata().contains_key(CODE_KEY) { error } else { perhaps_done(error) }
 }
 
-/// Whether asking again, or another node, may help.
+/// Whether a retry, here or on another node, may succeed.
 pub fn is_transient(error: &ClusterError) -> bool {
     error.is_transient()
 }
@@ -117,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_error_survives_the_way_over_the_wire() {
+    fn every_error_round_trips_over_the_wire() {
         for &code in ErrorCode::ALL {
             let error = ClusterError::new(code, "something, somewhere");
             let back = of_status(&status(&error));
@@ -127,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_transport_refuses_has_a_code() {
+    fn transport_rejections_have_an_error_code() {
         let refused = |status: Status| of_transport(&status).map(|coded| of_status(&coded).code());
         let unreadable = |bytes: &[u8]| {
             let error = v1::ClientRequest::decode(bytes).expect_err("no message");
@@ -147,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_that_is_not_ours_is_a_network_error_where_asking_again_helps() {
+    fn a_foreign_status_is_a_network_error_if_a_retry_may_help() {
         assert!(is_transient(&of_status(&Status::unavailable("tcp connect error"))));
         assert!(!is_transient(&of_status(&Status::unimplemented("no such method"))));
         let refused = of_write(&status(&ClusterError::NoLeader));

@@ -1,4 +1,4 @@
-//! The values of statements as JSON, for the command line and the page.
+//! The values of statements as JSON, for the command line and the web console.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub fn to_json(value: &Value) -> Json {
         Value::Null => Json::Null,
         Value::Boolean(truth) => (*truth).into(),
         Value::Integer(number) => (*number).into(),
-        // JSON has no others.
+        // JSON has only finite numbers.
         Value::Float(number) if number.is_finite() => (*number).into(),
         Value::Float(number) => number.to_string().into(),
         Value::String(text) => text.as_ref().into(),

@@ -1,13 +1,13 @@
-//! Checking what a client says beside an operation.
+//! Validates the labels and property types that a client sends with an operation.
 //!
-//! Indexes and constraints know a value by its type and its text. So a type must fit, and the text be the one that a statement
-//! would store.
+//! Indexes and constraints identify a value by its type and text. So the type must match, and the text must be the canonical form that a
+//! statement would store.
 
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{Block, GraphOperation, Marks, Properties, Value, single::Extras};
 use kotoba_query::temporal;
 
-/// Types of properties that stand for times.
+/// The temporal property types.
 pub const TEMPORAL: [&str; 6] = ["date", "localtime", "time", "localdatetime", "datetime", "duration"];
 
 /// # Errors
@@ -63,7 +63,7 @@ fn fits(value: &Value, kind: &str) -> bool {
     }
 }
 
-/// The text that is stored for a time of ISO 8601.
+/// The canonical text of an ISO 8601 value.
 pub fn stored_time(kind: &str, text: &str) -> Option<String> {
     temporal::to_text(&temporal::from_external_text(kind, text)?)
 }

@@ -6,7 +6,7 @@ use kotoba_query::{Notification, Severity};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 const WANTED: &str = "kotoba-notifications";
-/// Begins the name of such a counter. Its value is the notification's place.
+/// The prefix of such a counter's name. Its value is the notification's position.
 const PREFIX: &str = "notification ";
 
 pub fn ask(metadata: &mut MetadataMap) {
@@ -27,7 +27,7 @@ pub fn write(notifications: &[Notification], summary: &mut v1::Summary) {
     }
 }
 
-/// Removes them from the counters, and returns each as a line for people.
+/// Removes the notifications from the counters, and formats each as a line.
 pub fn take(summary: &mut v1::Summary) -> Vec<String> {
     let mut lines = Vec::new();
     summary.counters.retain(|name, place| {

@@ -11,7 +11,7 @@ use crate::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
 
 const LEVEL: &str = "kotoba-consistency";
 const MAX_STALENESS: &str = "kotoba-max-staleness-ms";
-/// The highest `number` that the client has seen.
+/// The highest timestamp (`number` on the wire) that the client has seen.
 const AFTER: &str = "kotoba-after";
 /// The counter of a weak read. Negative: its age is unknown.
 const AGE: &str = "age-ms";
@@ -33,7 +33,7 @@ pub fn read_options(metadata: &MetadataMap) -> Result<QueryOptions, ClusterError
     QueryOptions { after: bookmark(number), ..QueryOptions::default() }.with(text(LEVEL), text(MAX_STALENESS))
 }
 
-/// The bookmark that includes what the `number` of a summary or receipt names.
+/// The bookmark for the timestamp (`number`) of a summary or receipt.
 pub const fn bookmark(number: u64) -> Bookmark {
     Bookmark(number.saturating_add(1))
 }

@@ -1,19 +1,19 @@
-//! How many bytes an entity takes in an answer, without writing the answer.
+//! Computes the protobuf size of an entity without encoding it.
 //!
-//! Not the bytes that it takes in the store: a small negative number has one there and eleven here. The rules are those of
-//! protobuf's encoding; a test compares them with messages.
+//! It differs from the stored size: a small negative integer takes one byte in the store and eleven here. A test compares the result with
+//! encoded messages.
 
 use kotoba_graph::{Marks, Properties, Value};
 use prost::{encoding::encoded_len_varint, length_delimiter_len};
 
 use crate::types::{Entity, EntityKind};
 
-/// The number of a field and its type: all fields here have numbers below 16.
+/// The size of a field's tag. All field numbers here are below 16.
 const TAG: usize = 1;
 /// A CID as text.
 const CID: usize = 59;
 
-/// The bytes of an entity as one of an answer's.
+/// The size of an entity as a field of a response.
 pub fn of_entity(entity: &Entity) -> usize {
     let kind = match &entity.kind {
         EntityKind::Node { key } => text("node") + key.as_deref().map_or(0, text),
@@ -24,7 +24,7 @@ pub fn of_entity(entity: &Entity) -> usize {
     field(2 * field(CID) + deleted + of_properties(&entity.properties) + kind + generation)
 }
 
-/// The same of an entity's marks.
+/// The size of an entity's marks.
 pub fn of_marks(Marks { labels, types, edge_key }: &Marks) -> usize {
     let names: usize = labels.iter().chain(edge_key).map(|name| text(name)).sum();
     let types: usize = types.iter().map(|(name, kind)| field(text(name) + text(kind))).sum();
@@ -49,12 +49,12 @@ fn of_value(value: &Value) -> usize {
     }
 }
 
-/// A text that is left out where it is empty.
+/// The size of a string field, which is omitted if empty.
 fn text(text: &str) -> usize {
     if text.is_empty() { 0 } else { field(text.len()) }
 }
 
-/// A field whose contents have their length before them.
+/// The size of a length-delimited field.
 fn field(length: usize) -> usize {
     TAG + length_delimiter_len(length) + length
 }

@@ -11,7 +11,7 @@ use kotoba_query::{Map, Node, NodeId, Path, Point, Relationship, RelationshipId,
 
 use super::{convert::cid, errors::malformed};
 
-/// A value for the other side.
+/// Encodes a value.
 pub fn datum(value: &Value) -> v1::Datum {
     let temporal = |kind: &str| {
         let text = temporal::to_text(value).unwrap_or_default();
@@ -43,7 +43,7 @@ pub fn datum(value: &Value) -> v1::Datum {
     v1::Datum { kind: Some(kind) }
 }
 
-/// A row, or another list.
+/// Encodes a row or a list.
 pub fn list(items: &[Value]) -> v1::DatumList {
     v1::DatumList { items: items.iter().map(datum).collect() }
 }
@@ -71,18 +71,18 @@ fn graph_relationship(relationship: &Relationship) -> v1::GraphRelationship {
     }
 }
 
-/// Values by name, as the other side sent them.
+/// Decodes a map of values.
 ///
 /// # Errors
-/// Where one of them stands for nothing.
+/// If a value is malformed.
 pub fn values(entries: HashMap<String, v1::Datum>) -> Result<Map, ClusterError> {
     values_within(entries, VALUE_DEPTH_MAX)
 }
 
-/// A value of the other side's.
+/// Decodes a value.
 ///
 /// # Errors
-/// Where it stands for nothing.
+/// If it is malformed.
 pub fn value(datum: v1::Datum) -> Result<Value, ClusterError> {
     value_within(datum, VALUE_DEPTH_MAX)
 }

@@ -49,10 +49,10 @@ use crate::{
     start::{self, NodeConfig, RunningNode},
 };
 
-/// One node of a cluster. It listens for the other nodes and for clients, holds its share of the
-/// data, and takes any operation: what other nodes must do, they are asked to do.
+/// One embedded node of a cluster. It serves peers and clients, holds its share of the data, and accepts any operation, which it forwards
+/// to other nodes as needed.
 ///
-/// Alone ([`ClusterConfig::nodes`] empty, no peers) it is a cluster of one that serves at once.
+/// Without peers ([`ClusterConfig::nodes`] is empty) it is a single-node cluster that serves at once.
 pub struct KotobaCluster {
     shared: Arc<Shared>,
     settings: Settings,
@@ -61,7 +61,7 @@ pub struct KotobaCluster {
     running: Option<Running>,
 }
 
-/// What a node needs to know of itself.
+/// The node's local settings.
 #[derive(Clone, Debug)]
 struct Settings {
     data_dir: PathBuf,
@@ -82,7 +82,7 @@ struct Settings {
 
 struct Running {
     node: RunningNode,
-    watching: JoinHandle<()>,
+    background_task: JoinHandle<()>,
 }
 
 impl fmt::Debug for KotobaCluster {
@@ -92,7 +92,7 @@ impl fmt::Debug for KotobaCluster {
     }
 }
 
-/// Sets up a [`KotobaCluster`]; what is not set has its default.
+/// Builds a [`KotobaCluster`]. Unset options have their defaults.
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until `build`"]
 pub struct KotobaClusterBuilder {
@@ -123,14 +123,13 @@ impl KotobaClusterBuilder {
         self
     }
 
-    /// How heartbeats are judged.
+    /// Gossip and failure detection.
     pub fn membership(mut self, membership: MembershipConfig) -> Self {
         self.membership = membership;
         self
     }
 
-    /// How replication is watched. The cluster's replication factor is that of
-    /// [`KotobaClusterBuilder::config`].
+    /// Replication monitoring. The replication factor comes from [`KotobaClusterBuilder::config`].
     pub fn replication(mut self, replication: ReplicationConfig) -> Self {
         self.replication = replication;
         self
@@ -166,7 +165,7 @@ impl KotobaClusterBuilder {
         self
     }
 
-    /// Lets the node listen beyond loopback without users or TLS, so that anybody who reaches it can do anything.
+    /// Lets the node listen beyond loopback without users or TLS. Anyone who reaches it then has full access.
     pub fn insecure(mut self) -> Self {
         self.insecure = true;
         self
@@ -178,21 +177,20 @@ impl KotobaClusterBuilder {
         self
     }
 
-    /// The other nodes to begin a cluster with, `HOST:PORT` each; their ids are learnt from them.
+    /// The other founding nodes, each as `HOST:PORT`. Their ids are discovered.
     pub fn peers<A: Into<String>>(mut self, peers: impl IntoIterator<Item = A>) -> Self {
         self.peers = peers.into_iter().map(Into::into).collect();
         self
     }
 
-    /// What may fail together with this node: a rack, a building, a region. The copies of each partition are spread over
-    /// as many zones as there are.
+    /// The node's failure domain: a rack, a building or a region. A partition's replicas are spread over as many zones as possible.
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
         self.zone = zone.into();
         self
     }
 
-    /// Holds the cluster's feature level down: until this node is started without it, its program can be replaced by an
-    /// earlier version that can do this level. The default is the highest that this version can do.
+    /// Caps the cluster's feature level, so that this node can be downgraded to a version that supports this level. The cap holds until the
+    /// node is started without it. The default is the highest level that this version supports.
     pub fn max_feature_level(mut self, level: FeatureLevel) -> Self {
         self.max_feature_level = level;
         self
@@ -211,17 +209,16 @@ impl KotobaClusterBuilder {
         self
     }
 
-    /// Serves the drivers of Neo4j at this address (port 0 takes any free one), to other machines once there are users.
-    /// Without it the node does not.
+    /// Serves Bolt at this address (port 0 selects a free port), to other machines only once there are users. Bolt is off by default.
     pub fn bolt(mut self, address: SocketAddr) -> Self {
         self.bolt = Some(address);
         self
     }
 
-    /// Checks the settings. Nothing is opened yet but the TLS files.
+    /// Validates the settings. Only the TLS files are opened at this point.
     ///
     /// # Errors
-    /// The first setting that cannot work.
+    /// The first invalid setting.
     pub async fn build(self) -> Result<KotobaCluster, ClusterError> {
         if !self.node_id.is_valid() {
             let what = format!("{:?} cannot be a node id: 1 to 128 printable characters", self.node_id.0);
@@ -285,12 +282,12 @@ impl KotobaCluster {
     /// [`KotobaCluster::start`].
     ///
     /// # Errors
-    /// Where the configuration cannot work.
+    /// If the configuration is invalid.
     pub async fn new(node_id: NodeId, config: ClusterConfig) -> Result<Self, ClusterError> {
         Self::builder(node_id).config(config).build().await
     }
 
-    /// A node with settings of its own.
+    /// A builder for a node with custom settings.
     pub fn builder(node_id: NodeId) -> KotobaClusterBuilder {
         KotobaClusterBuilder {
             node_id,
@@ -314,12 +311,11 @@ impl KotobaCluster {
         }
     }
 
-    /// Starts the node: it listens at `address` when this returns (port 0 takes any free one, see
-    /// [`KotobaCluster::address`]). A cluster of one serves then, too; with other nodes operations
-    /// wait until the cluster is there.
+    /// Starts the node, which listens at `address` when this returns (port 0 selects a free port, see [`KotobaCluster::address`]). A
+    /// single-node cluster is then ready. With peers, operations wait until the cluster has formed.
     ///
     /// # Errors
-    /// Where the address, the data directory or the certificates cannot be used, or the node runs
+    /// If the address, the data directory or the certificates cannot be used, or the node runs
     /// already.
     pub async fn start(&mut self, address: SocketAddr) -> Result<(), ClusterError> {
         let Some(loader) = self.loader.take() else {
@@ -333,8 +329,8 @@ impl KotobaCluster {
         self.network.channels.sign_as(node.incarnation.0, self.settings.cluster_secret.as_ref(), prover);
         let services = node.services.clone();
         self.shared.run(services.clone());
-        let watching = kotoba_runtime::spawn(watch(Arc::clone(&self.shared), services.clone()));
-        self.running = Some(Running { node, watching });
+        let background_task = kotoba_runtime::spawn(watch(Arc::clone(&self.shared), services.clone()));
+        self.running = Some(Running { node, background_task });
         if alone { self.until_ready(&services).await } else { Ok(()) }
     }
 
@@ -347,7 +343,7 @@ impl KotobaCluster {
     /// Returns once the cluster serves: every group has a leader that answers.
     ///
     /// # Errors
-    /// Where the node does not run, or stopped by itself.
+    /// If the node does not run, or stopped by itself.
     pub async fn ready(&self) -> Result<(), ClusterError> {
         let services = self.shared.services()?;
         tokio::select! {
@@ -360,11 +356,11 @@ impl KotobaCluster {
         }
     }
 
-    /// Keeps the data in this store instead of one in the data directory. Before
-    /// [`KotobaCluster::start`] only; the store must be empty, or this node's from before.
+    /// Uses this store instead of the one in the data directory. Call it before [`KotobaCluster::start`]. The store must be empty, or have
+    /// belonged to this node.
     ///
     /// # Errors
-    /// Where the node was started already.
+    /// If the node was started already.
     pub async fn add_database(&mut self, database: impl GraphStore) -> Result<(), ClusterError> {
         if self.loader.is_none() {
             let what =
@@ -375,8 +371,7 @@ impl KotobaCluster {
         Ok(())
     }
 
-    /// Carries out an operation: returns once a quorum of its partition has it on disk. It takes
-    /// effect exactly once, whatever fails on the way.
+    /// Executes an operation, and returns once a quorum of its partition has it on disk. It takes effect exactly once despite failures.
     ///
     /// # Errors
     /// See [`ClusterError`]: each says whether anything changed.
@@ -384,8 +379,8 @@ impl KotobaCluster {
         self.execute_with(operation, OperationDetails::default(), None).await
     }
 
-    /// The same with details: a node's key, the properties an update removes, the partition of an
-    /// edge (a receipt told it; saves looking for it).
+    /// Like [`KotobaCluster::execute_operation`], with details: a node's key, the properties that an update removes, and an edge's
+    /// partition (from a receipt, which saves a search).
     ///
     /// # Errors
     /// See [`ClusterError`].
@@ -399,8 +394,8 @@ impl KotobaCluster {
         self.shared.execute(operation, partition).await
     }
 
-    /// The same with labels, types of properties or an edge's key. Also tells whether the entity was created, changed or
-    /// there already, which a cluster below feature level 4 may not know.
+    /// Like [`KotobaCluster::execute_with`], with labels, property types or an edge key. Also reports whether the entity was created,
+    /// changed or already present, which a cluster below feature level 4 may not know.
     ///
     /// # Errors
     /// See [`ClusterError`].
@@ -413,13 +408,12 @@ impl KotobaCluster {
         self.shared.execute_marked(convert::canonical(operation, details)?, marks).await
     }
 
-    /// The same as one request of a client that outlives this call: `(client_id, request_id)` names it for
-    /// ever. Repeating it, here or at another node, also after the application itself has crashed, takes
-    /// effect at most once and gives the first outcome, as long as the partition remembers it
-    /// ([`SESSION_OUTCOMES_MAX`](kotoba_base::limits::SESSION_OUTCOMES_MAX) requests of a client).
+    /// Executes an operation with the idempotency key `(client_id, request_id)`. A retry on any node, even after the application has
+    /// crashed, takes effect at most once and returns the first outcome, as long as the partition remembers it
+    /// ([`SESSION_OUTCOMES_MAX`](kotoba_base::limits::SESSION_OUTCOMES_MAX) requests per client).
     ///
     /// # Errors
-    /// See [`ClusterError`]; also where the ids cannot name a request, or name another operation.
+    /// See [`ClusterError`]. Also if the ids are invalid, or were used for another operation.
     pub async fn execute_as(
         &self,
         client_id: &str,
@@ -436,19 +430,18 @@ impl KotobaCluster {
         &self.shared
     }
 
-    /// Answers a query, linearizably for each entity. Partitions are read one after the other: [`KotobaCluster::query`] sees
-    /// one state of all.
+    /// Runs a query, linearizably for each entity. Partitions are read in turn; [`KotobaCluster::query`] reads one snapshot of all.
     ///
     /// # Errors
-    /// Where the query concerns other partitions than it says, or cannot be answered now.
+    /// If the query does not match its scope, or cannot be served now.
     pub async fn execute_query(&self, query: DistributedQuery) -> Result<QueryResult, ClusterError> {
         Ok(self.execute_query_with(query, ReadOptions::default()).await?.value)
     }
 
-    /// Answers a query as the options say: how fresh, what a strong answer may rest on, who reads.
+    /// Runs a query with these read options.
     ///
     /// # Errors
-    /// Where the query concerns other partitions than it says, or cannot be answered now.
+    /// If the query does not match its scope, or cannot be served now.
     pub async fn execute_query_with(
         &self,
         query: DistributedQuery,
@@ -457,11 +450,11 @@ impl KotobaCluster {
         self.execute_query_from(query, options, &[]).await
     }
 
-    /// The same from `resume` of an earlier answer to this query on. What changes meanwhile may be found or not; of
-    /// [`Query::ByLabel`] a node may come again with its further edges.
+    /// Continues a query from the `resume` cursor of an earlier result. Concurrent changes may or may not be seen. With [`Query::ByLabel`],
+    /// a node may be returned again with further edges.
     ///
     /// # Errors
-    /// As above; where no answer said this `resume`.
+    /// As for [`KotobaCluster::execute_query_with`], and if `resume` is not a valid cursor.
     pub async fn execute_query_from(
         &self,
         query: DistributedQuery,
@@ -470,40 +463,40 @@ impl KotobaCluster {
     ) -> Result<Answer<QueryResult>, ClusterError> {
         let services = self.shared.data_services().await?;
         let serving = services.serving()?;
-        let wanted = ReadRequest::from(options);
+        let read = ReadRequest::from(options);
         let (query, context) = match query {
-            DistributedQuery::MultiPartition { query } => (query, wanted.context()),
+            DistributedQuery::MultiPartition { query } => (query, read.context()),
             DistributedQuery::SinglePartition { query } => {
                 let partition = single_partition(serving, &query)?;
-                (query, ReadContext { partition, ..wanted.context() })
+                (query, ReadContext { partition, ..read.context() })
             }
         };
         let value = serving.reads.query(&query, resume, 0, None, context).await?;
-        Ok(Answer { value, staleness: wanted.staleness() })
+        Ok(Answer { value, staleness: read.staleness() })
     }
 
-    /// A node by its identity, deleted or not; `None` where there is no such node.
+    /// A node by its identity, deleted or not; `None` if there is no such node.
     ///
     /// # Errors
-    /// Where the question cannot be answered now.
+    /// If the read cannot be served now.
     pub async fn get_node(&self, cid: &Cid) -> Result<Option<Entity>, ClusterError> {
         let entity = self.get_entity(cid, Consistency::Strong).await?;
         Ok(entity.filter(|entity| matches!(entity.kind, EntityKind::Node { .. })))
     }
 
-    /// An edge by its identity, deleted or not; `None` where there is no such edge.
+    /// An edge by its identity, deleted or not; `None` if there is no such edge.
     ///
     /// # Errors
-    /// Where the question cannot be answered now.
+    /// If the read cannot be served now.
     pub async fn get_edge(&self, cid: &Cid) -> Result<Option<Entity>, ClusterError> {
         let entity = self.get_entity(cid, Consistency::Strong).await?;
         Ok(entity.filter(|entity| matches!(entity.kind, EntityKind::Edge { .. })))
     }
 
-    /// A node or an edge by its identity, as fresh as asked for.
+    /// A node or an edge by its identity, at this consistency level.
     ///
     /// # Errors
-    /// Where the question cannot be answered now.
+    /// If the read cannot be served now.
     pub async fn get_entity(
         &self,
         cid: &Cid,
@@ -512,10 +505,10 @@ impl KotobaCluster {
         Ok(self.get_entity_with(cid, consistency.into()).await?.value)
     }
 
-    /// The same as the options say, and how old the answer may be.
+    /// Like [`KotobaCluster::get_entity`], with read options. Also returns the staleness.
     ///
     /// # Errors
-    /// Where the question cannot be answered now.
+    /// If the read cannot be served now.
     pub async fn get_entity_with(
         &self,
         cid: &Cid,
@@ -523,22 +516,21 @@ impl KotobaCluster {
     ) -> Result<Answer<Option<Entity>>, ClusterError> {
         let services = self.shared.data_services().await?;
         let reads = &services.serving()?.reads;
-        let wanted = ReadRequest::from(options);
-        let found = reads.entity(*cid, wanted.context()).await?;
-        Ok(Answer { value: found.map(|found| found.value), staleness: wanted.staleness() })
+        let read = ReadRequest::from(options);
+        let found = reads.entity(*cid, read.context()).await?;
+        Ok(Answer { value: found.map(|found| found.value), staleness: read.staleness() })
     }
 
-    /// The nodes at the other ends of a node's edges, both those that leave it and those that
-    /// enter it.
+    /// A node's neighbours, over both outgoing and incoming edges.
     ///
     /// # Errors
-    /// Where there is no such node, it has more than [`NEIGHBORS_MAX`](kotoba_base::limits::NEIGHBORS_MAX) neighbours,
-    /// or the question cannot be answered now.
+    /// If there is no such node, it has more than [`NEIGHBORS_MAX`](kotoba_base::limits::NEIGHBORS_MAX) neighbours, or the read cannot be
+    /// served now.
     pub async fn neighbors(&self, cid: &Cid) -> Result<Vec<Neighbor>, ClusterError> {
         let services = self.shared.data_services().await?;
         let reads = &services.serving()?.reads;
-        let question = NeighborQuery { node: *cid, direction: Direction::Both, label: None };
-        reads.neighbors(question, ReadContext::default()).await
+        let neighbor_query = NeighborQuery { node: *cid, direction: Direction::Both, label: None };
+        reads.neighbors(neighbor_query, ReadContext::default()).await
     }
 
     /// The cluster as this node sees it.
@@ -556,7 +548,7 @@ impl KotobaCluster {
         status
     }
 
-    /// How far the replicas are behind. Asks the other nodes, and does without those that take over a second.
+    /// The replication lag. Asks the other nodes, and skips those that take over a second.
     pub async fn check_health(&self) -> ReplicationHealth {
         self.shared.health().await
     }
@@ -568,7 +560,7 @@ impl KotobaCluster {
         services.serving().map(|serving| serving.router.handle.health_problems()).unwrap_or_default()
     }
 
-    /// What happens in the cluster from now on.
+    /// Subscribes to the cluster's events.
     pub async fn subscribe_events(&self) -> ClusterEvents {
         ClusterEvents::new(self.shared.subscribe())
     }
@@ -579,7 +571,7 @@ impl KotobaCluster {
         self.shared.partitioning.clone()
     }
 
-    /// How the data gets to where it belongs.
+    /// A handle for queued writes and replication status.
     #[must_use]
     pub fn replication(&self) -> ReplicationManager {
         ReplicationManager::new(Arc::clone(&self.shared))
@@ -591,27 +583,25 @@ impl KotobaCluster {
         self.network.clone()
     }
 
-    /// Stops the node: what is under way is answered, everything is durable, the data directory is
-    /// free. A node that does not run is left as it is.
+    /// Stops the node: drains requests in flight, flushes everything and unlocks the data directory. Does nothing if it is not running.
     ///
     /// # Errors
-    /// Where the node failed before or while it stopped.
+    /// If the node failed before or while it stopped.
     pub async fn stop(&mut self) -> Result<(), ClusterError> {
         let Some(running) = self.running.take() else { return Ok(()) };
-        running.watching.abort();
+        running.background_task.abort();
         self.shared.end();
         running.node.stop().await
     }
 
-    /// Returns when the node has stopped by itself, which it only does where it failed; then
-    /// [`KotobaCluster::stop`] says why.
+    /// Returns when the node has stopped after a failure. [`KotobaCluster::stop`] then returns the reason.
     pub async fn until_ended(&self) {
         while self.running.as_ref().is_some_and(|running| !running.node.has_ended()) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    /// Waits until a cluster of one serves.
+    /// Waits until a single-node cluster is ready.
     async fn until_ready(&mut self, services: &Services) -> Result<(), ClusterError> {
         let ready = tokio::select! {
             biased;

@@ -1,11 +1,11 @@
-//! What happens in the cluster, as it happens.
+//! The stream of cluster events.
 
 use std::fmt;
 
 use kotoba_rpc::types::cluster::ClusterEvent;
 use tokio::sync::broadcast::{self, error::RecvError};
 
-/// A subscription to the cluster's events, from the moment it was taken.
+/// A subscription to the cluster's events, from the time of subscribing.
 #[derive(Debug)]
 pub struct ClusterEvents(broadcast::Receiver<ClusterEvent>);
 

@@ -29,8 +29,8 @@ pub(super) struct FailureReports {
 
 #[derive(Clone, Copy, Debug)]
 struct Report {
-    made: Instant,
-    /// Calls of `rebalance` before it.
+    reported_at: Instant,
+    /// The number of `rebalance` calls before the report.
     rebalances: u64,
 }
 
@@ -42,13 +42,13 @@ impl FailureReports {
 
 impl Shared {
     pub(super) fn report_failure(&self, serving: &Serving, peer: PeerId) {
-        let report = Report { made: Instant::now(), rebalances: self.partitioning.rebalances() };
-        self.failures.open().entry(peer).or_insert(report).made = report.made;
+        let report = Report { reported_at: Instant::now(), rebalances: self.partitioning.rebalances() };
+        self.failures.open().entry(peer).or_insert(report).reported_at = report.reported_at;
         self.failures.added.notify_one();
         self.adopt_map(serving);
     }
 
-    /// Updates the partition manager. Its plan counts a reported node as absent once gossip holds it failed.
+    /// Updates the partition manager. Its plan counts a reported node as absent once gossip marks it as failed.
     pub(super) fn adopt_map(&self, serving: &Serving) {
         let current = serving.transactions.current();
         let (handle, open) = (&current.router.handle, self.failures.open());
@@ -67,7 +67,7 @@ impl Shared {
     }
 
     /// Follows up each report until its node is marked absent or proves alive. Never ends.
-    pub(super) async fn pursue_failures(&self, services: &Services, serving: &Serving) {
+    pub(super) async fn track_failure_reports(&self, services: &Services, serving: &Serving) {
         loop {
             if self.failures.open().is_empty() {
                 self.failures.added.notified().await;
@@ -91,7 +91,7 @@ impl Shared {
             self.membership.failure_timeout.saturating_add(self.membership.failure_detection_interval);
         self.failures.open().retain(|peer, report| {
             let is_missing = sightings.get(peer).is_some_and(|seen| seen.health != Health::Alive);
-            !absent.contains(peer) && (is_missing || report.made.elapsed() < grace)
+            !absent.contains(peer) && (is_missing || report.reported_at.elapsed() < grace)
         });
     }
 

@@ -1,4 +1,4 @@
-//! What gossip says of the members, as events and counts.
+//! Turns gossip's liveness reports into events and member counts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,13 +15,13 @@ pub(super) struct Members {
 #[derive(Debug)]
 struct MemberLiveness {
     last: Instant,
-    /// It was never seen since this node started.
-    never: bool,
+    /// Whether it has not been seen since this node started.
+    is_unseen: bool,
     heard: Option<Duration>,
     health: Health,
 }
 
-/// What the node says of a member.
+/// The failure detector's report on a member.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Report {
     pub(super) health: Health,
@@ -31,37 +31,37 @@ pub(super) struct Report {
 }
 
 impl Members {
-    /// Takes note of who is a member now, and how each is. Returns what changed.
+    /// Records the current members and their health, and returns the resulting events.
     pub(super) fn observe(&mut self, now: Instant, members: &BTreeMap<NodeId, Report>) -> Vec<ClusterEvent> {
         let mut events = Vec::new();
         self.seen.retain(|node, _| {
-            let stays = members.contains_key(node);
-            if !stays {
+            let is_member = members.contains_key(node);
+            if !is_member {
                 events.push(ClusterEvent::NodeLeft(node.clone()));
             }
-            stays
+            is_member
         });
         for (node, report) in members {
-            let sighting = self.seen.entry(node.clone()).or_insert(MemberLiveness {
+            let liveness = self.seen.entry(node.clone()).or_insert(MemberLiveness {
                 last: now,
-                never: true,
+                is_unseen: true,
                 heard: None,
                 health: Health::Alive,
             });
-            let is_heard = std::mem::replace(&mut sighting.heard, report.heard) < report.heard;
-            if report.health == Health::Alive && (is_heard || report.is_connected && sighting.never) {
-                sighting.last = now;
-                if std::mem::take(&mut sighting.never) {
+            let is_heard = std::mem::replace(&mut liveness.heard, report.heard) < report.heard;
+            if report.health == Health::Alive && (is_heard || report.is_connected && liveness.is_unseen) {
+                liveness.last = now;
+                if std::mem::take(&mut liveness.is_unseen) {
                     events.push(ClusterEvent::NodeJoined(node.clone()));
-                } else if sighting.health != Health::Alive {
+                } else if liveness.health != Health::Alive {
                     events.push(ClusterEvent::NodeRecovered(node.clone()));
                 }
-                sighting.health = Health::Alive;
+                liveness.health = Health::Alive;
                 continue;
             }
             let health = report.health;
-            if health > sighting.health {
-                sighting.health = health;
+            if health > liveness.health {
+                liveness.health = health;
                 events.push(match health {
                     Health::Failed => ClusterEvent::NodeFailed(node.clone()),
                     Health::Alive | Health::Suspected => ClusterEvent::NodeSuspected(node.clone()),
@@ -71,18 +71,17 @@ impl Members {
         events
     }
 
-    /// Records that somebody suspects a member. It counts as alive again once it is seen. Returns
-    /// whether this is news; `None` where it is no member.
+    /// Marks a member as suspected until it is seen again. Returns whether it was alive before, or `None` if it is not a member.
     pub(super) fn suspect(&mut self, node: &NodeId) -> Option<bool> {
-        let sighting = self.seen.get_mut(node)?;
-        let news = sighting.health == Health::Alive;
-        sighting.health = sighting.health.max(Health::Suspected);
-        Some(news)
+        let liveness = self.seen.get_mut(node)?;
+        let is_new = liveness.health == Health::Alive;
+        liveness.health = liveness.health.max(Health::Suspected);
+        Some(is_new)
     }
 
-    /// The figures of all members, this node included.
+    /// Counts all members, including this node.
     pub(super) fn stats(&self, replication_factor: usize, partition_count: usize) -> ClusterStats {
-        let count = |health| self.seen.values().filter(|sighting| sighting.health == health).count();
+        let count = |health| self.seen.values().filter(|liveness| liveness.health == health).count();
         ClusterStats {
             total_nodes: self.seen.len() + 1,
             active_nodes: count(Health::Alive) + 1,
@@ -93,11 +92,10 @@ impl Members {
         }
     }
 
-    /// For how long the member that is silent longest has been silent: so long its replicas have
-    /// not heard of new writes.
-    pub(super) fn silence(&self, now: Instant) -> Duration {
-        let silent = self.seen.values().filter(|sighting| sighting.health != Health::Alive);
-        silent.map(|sighting| now.duration_since(sighting.last)).max().unwrap_or_default()
+    /// The longest time for which a suspected or failed member has been silent, and so has missed writes.
+    pub(super) fn longest_silence(&self, now: Instant) -> Duration {
+        let silent = self.seen.values().filter(|liveness| liveness.health != Health::Alive);
+        silent.map(|liveness| now.duration_since(liveness.last)).max().unwrap_or_default()
     }
 }
 

@@ -1,4 +1,4 @@
-//! [`ClusterNetwork`]: talking to other nodes by hand, with the unary consensus RPCs.
+//! [`ClusterNetwork`]: direct access to other nodes' unary consensus RPCs.
 //!
 //! The node's own traffic does not go through here: it has one stream to each peer. This is for
 //! tools that speak those RPCs themselves.
@@ -30,19 +30,19 @@ pub enum RaftMessage {
     Heartbeat(wire::HeartbeatRequest),
 }
 
-/// The answer to a [`RaftMessage`] of the same name.
+/// The response to the [`RaftMessage`] of the same name.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum RaftReply {
-    /// Whether the vote is given.
+    /// Whether the vote is granted.
     RequestVote(wire::VoteResponse),
     /// Whether the log was extended.
     AppendEntries(wire::AppendEntriesResponse),
-    /// What the node is.
+    /// The node's role and log position.
     Heartbeat(wire::HeartbeatResponse),
 }
 
-/// Connections to nodes by their ids. Clones are the same connections.
+/// Connections to nodes by id. Clones share the connections.
 #[derive(Clone, Debug)]
 pub struct ClusterNetwork {
     pub(super) channels: Arc<Channels>,
@@ -54,11 +54,10 @@ impl ClusterNetwork {
         Self { channels, addresses: Arc::default() }
     }
 
-    /// Connects to the node at `address` (`HOST:PORT`) and checks that it is `node`. The
-    /// connection is kept and comes back by itself when it breaks.
+    /// Connects to `address` (`HOST:PORT`) and checks that `node` is there. The connection is kept, and reconnects automatically.
     ///
     /// # Errors
-    /// Where nobody answers there, or another node does.
+    /// If no node responds there, or a different one does.
     pub async fn connect_to_node(&self, node: NodeId, address: String) -> Result<(), ClusterError> {
         let mut client = self.channels.cluster(&address)?;
         let answer = client.status(v1::StatusRequest { local: true }).await;
@@ -80,7 +79,7 @@ impl ClusterNetwork {
     /// Sends a message to a node connected before, and returns its answer.
     ///
     /// # Errors
-    /// Where the node was not connected, cannot be reached, or refuses the message.
+    /// If the node was not connected, cannot be reached, or refuses the message.
     pub async fn send_raft_message(
         &self,
         node: &NodeId,
@@ -121,7 +120,7 @@ fn unreachable_at(address: &str, status: &tonic::Status) -> ClusterError {
     ClusterError::new(error.code(), format!("no node answers at {address}: {}", error.what()))
 }
 
-/// Gives the application's calls the proofs of its node, while that runs.
+/// Adds the running node's member proofs to the application's calls.
 pub(super) struct NodeProver(pub(super) std::sync::Weak<super::shared::Shared>);
 
 impl Prover for NodeProver {

@@ -1,8 +1,7 @@
-//! [`ReplicationManager`]: how the data gets to where it belongs, as an application sees it.
+//! [`ReplicationManager`]: queued writes and replication status, for applications.
 //!
-//! An operation executed by [`KotobaCluster`](super::KotobaCluster) is replicated before it is answered. One that is given to
-//! [`ReplicationManager::replicate_operation`] is answered as soon as this node has it on its disk, and replicated when its
-//! partition can.
+//! An operation executed by [`KotobaCluster`](super::KotobaCluster) is replicated before it is acknowledged. One that is given to
+//! [`ReplicationManager::replicate_operation`] is acknowledged once it is on this node's disk, and is replicated asynchronously.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,8 +21,8 @@ use tokio::time::{Instant, sleep};
 use super::shared::Shared;
 use crate::service::Serving;
 
-/// How often a node that is to catch up is asked how far it is.
-const ASK_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a node that is catching up is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A handle on replication. Clones are the same handle.
 #[derive(Clone, Debug)]
@@ -31,11 +30,11 @@ pub struct ReplicationManager {
     shared: Arc<Shared>,
 }
 
-/// What replication is doing.
+/// The status of replication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplicationStatus {
-    /// Who is there.
+    /// Member counts.
     pub membership: ClusterStats,
     /// How far the replicas are behind.
     pub health: ReplicationHealth,
@@ -48,13 +47,13 @@ impl ReplicationManager {
         Self { shared }
     }
 
-    /// Queues an operation: returns as soon as it is on this node's disk, also where its partition has no quorum, and brings
-    /// it there in the background, once. Returns the entity's CID, but for a new edge, whose CID depends on the nodes at its
-    /// ends. The partition follows from the operation; `primary` must be a member of the cluster.
+    /// Queues an operation. Returns once it is on this node's disk, even if its partition has no quorum, and delivers it exactly once in
+    /// the background. Returns the entity's CID, except for a new edge, whose CID depends on its endpoints. The partition follows from the
+    /// operation; `primary` must be a member of the cluster.
     ///
     /// # Errors
-    /// Where `primary` is no member, or the queue does not take the operation. What the partition refuses later is kept
-    /// for `kotoba-cluster refused list`.
+    /// If `primary` is not a member, or the queue rejects the operation. If the partition refuses it later, it is kept for `kotoba-cluster
+    /// refused list`.
     pub async fn replicate_operation(
         &self,
         operation: Operation,
@@ -72,19 +71,18 @@ impl ReplicationManager {
     /// group it takes part in.
     ///
     /// # Errors
-    /// Where `node` is no member, is not reachable, or has not caught up within the request
-    /// time-out.
+    /// If `node` is not a member, is unreachable, or has not caught up within the request timeout.
     pub async fn sync_with_node(&self, node: &NodeId) -> Result<(), ClusterError> {
         let services = self.shared.data_services().await?;
         let serving = services.serving()?;
         let address = self.check_member(serving, node)?;
         let until = Instant::now() + self.shared.tuning.network.request_timeout;
-        let wanted = wanted_indexes(serving, node, self.shared.tuning.network.request_timeout).await?;
+        let targets = target_indexes(serving, node, self.shared.tuning.network.request_timeout).await?;
         loop {
             let behind = match self.applied_at(serving, node, &address).await {
-                Ok(status) => wanted.iter().find(|(group, index)| applied(&status, *group) < *index).copied(),
+                Ok(status) => targets.iter().find(|(group, index)| applied(&status, *group) < *index).copied(),
                 Err(error) if Instant::now() >= until => return Err(error),
-                Err(_) => wanted.first().copied(),
+                Err(_) => targets.first().copied(),
             };
             let Some((group, index)) = behind else { return Ok(()) };
             if Instant::now() >= until {
@@ -94,16 +92,16 @@ impl ReplicationManager {
                 );
                 return Err(ClusterError::new(ErrorCode::Unavailable, what));
             }
-            sleep(ASK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// How far the replicas are behind. Asks the other nodes, and does without those that take over a second.
+    /// The replication lag. Asks the other nodes, and skips those that take over a second.
     pub async fn check_health(&self) -> ReplicationHealth {
         self.shared.health().await
     }
 
-    /// What replication is doing, as this node sees it.
+    /// The status of replication, as this node sees it.
     pub async fn get_status(&self) -> ReplicationStatus {
         let health = self.shared.health().await;
         let config = &self.shared.config;
@@ -119,16 +117,15 @@ impl ReplicationManager {
         }
     }
 
-    /// Records that `node` is suspected to have failed: it counts as suspected until it is seen
-    /// again. If [`rebalance`](kotoba_placement::manager::PartitionManager::rebalance) follows, its replicas are rebuilt on the other nodes as soon as
-    /// gossip holds it failed, without the usual delay. A node that is alive keeps them.
+    /// Marks `node` as suspected until it is seen again. If [`rebalance`](kotoba_placement::manager::PartitionManager::rebalance) follows,
+    /// its replicas are rebuilt on the other nodes as soon as gossip marks it as failed, without the usual delay. A live node keeps them.
     ///
     /// # Errors
-    /// Where `node` is no other member of the cluster.
+    /// If `node` is not another member of the cluster.
     pub async fn handle_node_failure(&self, node: &NodeId) -> Result<(), ClusterError> {
-        let news = self.shared.members().suspect(node);
-        match news {
-            Some(true) => self.shared.tell(ClusterEvent::NodeSuspected(node.clone())),
+        let is_new = self.shared.members().suspect(node);
+        match is_new {
+            Some(true) => self.shared.publish(ClusterEvent::NodeSuspected(node.clone())),
             Some(false) => {}
             None => {
                 let what = format!("node {} knows no other member called {node}", self.shared.node_id);
@@ -178,8 +175,8 @@ impl ReplicationManager {
     }
 }
 
-/// What a node must have applied to hold everything acknowledged before the call.
-async fn wanted_indexes(
+/// The index of each group that a node must apply to have every write acknowledged before the call.
+async fn target_indexes(
     serving: &Serving,
     node: &NodeId,
     within: Duration,

@@ -1,4 +1,4 @@
-//! What all handles of one [`KotobaCluster`](super::KotobaCluster) share.
+//! The state that all handles of one [`KotobaCluster`](super::KotobaCluster) share.
 
 use std::{
     sync::{Mutex, MutexGuard, OnceLock, RwLock},
@@ -29,8 +29,8 @@ use super::{
 };
 use crate::service::{Services, Serving};
 
-/// How often the heartbeats are looked at, at least.
-const OBSERVE_MAX: Duration = Duration::from_millis(250);
+/// The maximum interval between checks of the members' liveness.
+const OBSERVE_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// The node, while it runs, and what is known of its cluster.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub(super) struct Shared {
     lag_requests: OnceLock<mpsc::UnboundedSender<oneshot::Sender<Duration>>>,
     members: Mutex<Members>,
     services: RwLock<Option<Services>>,
-    /// `None` once the node was stopped: subscribers are told by the end of the channel.
+    /// `None` after the node has stopped, which closes the subscribers' channel.
     events: Mutex<Option<broadcast::Sender<ClusterEvent>>>,
 }
 
@@ -86,7 +86,7 @@ impl Shared {
     /// The running node's services.
     ///
     /// # Errors
-    /// Where the node does not run.
+    /// If the node does not run.
     pub(super) fn services(&self) -> Result<Services, ClusterError> {
         let services = self.services.read().expect("no holder of this lock panics").clone();
         services.ok_or_else(|| {
@@ -102,8 +102,7 @@ impl Shared {
         services.unpaused().await
     }
 
-    /// Carries out an operation under the node's own session. Waits for the node to come into its
-    /// cluster as long as a request may take.
+    /// Executes an operation in the node's own session. Waits up to the request timeout for the node to join its cluster.
     pub(super) async fn execute(
         &self,
         operation: GraphOperation,
@@ -116,7 +115,7 @@ impl Shared {
         receipt_from_wire(response)
     }
 
-    /// The same with marks.
+    /// Like `execute`, with marks.
     pub(super) async fn execute_marked(
         &self,
         operation: GraphOperation,
@@ -134,7 +133,7 @@ impl Shared {
         Ok((receipt_from_wire(response)?, change))
     }
 
-    /// Carries out an operation under a name of the caller's.
+    /// Executes an operation in the caller's session.
     pub(super) async fn execute_as(
         &self,
         session: Session,
@@ -149,29 +148,29 @@ impl Shared {
         receipt_from_wire(serving.router.execute_write(write).await)
     }
 
-    /// What the services work with, once the node is in its cluster.
+    /// Waits up to the request timeout until the node is in its cluster.
     pub(super) async fn opened<'a>(&self, services: &'a Services) -> Result<&'a Serving, ClusterError> {
         match timeout(self.tuning.network.request_timeout, services.opened()).await {
             Ok(serving) => Ok(serving),
-            // The reason why not is the answer.
+            // This error says what the node is waiting for.
             Err(_) => services.serving(),
         }
     }
 
     pub(super) fn subscribe(&self) -> broadcast::Receiver<ClusterEvent> {
         let events = self.events.lock().expect("no holder of this lock panics");
-        // A subscription to a node that was stopped has ended: its sender is gone.
+        // After the node has stopped, return a closed subscription.
         events.as_ref().map_or_else(|| broadcast::channel(1).1, broadcast::Sender::subscribe)
     }
 
-    pub(super) fn tell(&self, event: ClusterEvent) {
+    pub(super) fn publish(&self, event: ClusterEvent) {
         if let Some(events) = &*self.events.lock().expect("no holder of this lock panics") {
-            // Nobody has to listen.
+            // There may be no subscribers.
             let _ = events.send(event);
         }
     }
 
-    /// Replication factor and partitions: those of the cluster, as soon as the node is in one.
+    /// The replication factor and partition count: the cluster's once the node has joined, and the configured ones before.
     pub(super) fn counts(&self) -> (usize, usize) {
         let services = self.services().ok();
         let serving = services.as_ref().and_then(|services| services.serving().ok());
@@ -185,7 +184,7 @@ impl Shared {
         self.members.lock().expect("no holder of this lock panics")
     }
 
-    /// Operations that this node has taken and not delivered yet.
+    /// The number of queued operations that are not delivered yet.
     fn queued(&self) -> usize {
         let services = self.services().ok();
         let serving = services.as_ref().and_then(|services| services.serving().ok());
@@ -221,7 +220,7 @@ impl Shared {
         let behind = self.replication_lag().await.unwrap_or_default();
         let members = self.members();
         let failed = members.stats(0, 0).failed_nodes;
-        let lag = members.silence(Instant::now()).max(behind);
+        let lag = members.longest_silence(Instant::now()).max(behind);
         ReplicationHealth {
             total_queued_operations: self.queued(),
             failed_nodes_count: failed,
@@ -236,15 +235,15 @@ impl Shared {
         tokio::join!(
             self.watch_members(serving),
             self.measure_lags(&services),
-            self.pursue_failures(&services, serving)
+            self.track_failure_reports(&services, serving)
         );
     }
 
-    /// Watches the members and passes the node's events on.
+    /// Watches the members and forwards the node's events.
     async fn watch_members(&self, serving: &Serving) {
         let handle = &serving.router.handle;
         let mut events = handle.shared.events.subscribe();
-        let period = self.membership.heartbeat_interval.min(OBSERVE_MAX).max(Duration::from_millis(1));
+        let period = self.membership.heartbeat_interval.min(OBSERVE_INTERVAL_MAX).max(Duration::from_millis(1));
         let mut tick = interval(period);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut epoch = 0;
@@ -253,7 +252,7 @@ impl Shared {
                 biased;
                 _ = tick.tick() => self.observe(serving, &mut epoch),
                 event = events.recv() => match event {
-                    Ok(event) => self.tell(event),
+                    Ok(event) => self.publish(event),
                     Err(broadcast::error::RecvError::Lagged(_)) => {}
                     Err(broadcast::error::RecvError::Closed) => return,
                 }
@@ -272,12 +271,12 @@ impl Shared {
         });
         let events = self.members().observe(Instant::now(), &others.insert_all());
         for event in events {
-            self.tell(event);
+            self.publish(event);
         }
         if meta.map.epoch != *epoch {
             self.adopt_map(serving);
             if *epoch != 0 {
-                self.tell(ClusterEvent::ConfigChanged(meta.map.epoch));
+                self.publish(ClusterEvent::ConfigChanged(meta.map.epoch));
             }
             *epoch = meta.map.epoch;
         }

@@ -18,11 +18,11 @@ use kotoba_rpc::{
 
 use super::{Database, cluster::KotobaCluster};
 
-/// What a statement's `$names` stand for.
+/// The values of a statement's `$parameters`.
 pub type Parameters = kotoba_query::Map;
 
-/// A transaction under way: statements that take effect together, or not at all. It sees one snapshot of the graph, with all that was
-/// acknowledged before it began, and what it has changed itself. Dropped, it has changed nothing.
+/// An open transaction, whose statements take effect atomically. It reads its own writes and one snapshot, which includes everything
+/// acknowledged before it began. Dropping it rolls it back.
 #[derive(Debug)]
 pub struct Transaction(pub(super) txn::Transaction);
 
@@ -30,23 +30,23 @@ impl Transaction {
     /// Runs a statement of Cypher.
     ///
     /// # Errors
-    /// Where the statement cannot be carried out. Then the transaction can no longer commit.
-    /// The same holds where this future is dropped, which cancels the statement.
+    /// If the statement fails. The transaction can then no longer commit. The same holds if this future is dropped, which cancels the
+    /// statement.
     pub async fn run(&mut self, statement: &str, parameters: Parameters) -> Result<Table, ClusterError> {
         self.0.query(statement, parameters).await
     }
 
-    /// Makes all changes, or none.
+    /// Commits the transaction.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`](kotoba_rpc::error::ErrorCode::Conflict) where another transaction was in the way: nothing has changed, and
-    /// the whole transaction can be run again. [`KotobaCluster::transaction`] does that.
+    /// [`ErrorCode::Conflict`](kotoba_rpc::error::ErrorCode::Conflict) after a conflict with another transaction. Nothing has changed, and
+    /// the whole transaction can be retried, as [`KotobaCluster::transaction`] does.
     pub async fn commit(self) -> Result<(), ClusterError> {
         self.0.commit_embedded().await
     }
 }
 
-/// What statements are made of, for those who need other ones.
+/// The primitive graph operations, for applications that need more than Cypher.
 impl Graph for Transaction {
     fn is_spread(&self) -> bool {
         self.0.is_spread()
@@ -221,10 +221,10 @@ impl Graph for Transaction {
 }
 
 impl KotobaCluster {
-    /// Runs a statement of Cypher as a transaction of its own, and again where another one was in its way.
+    /// Runs a Cypher statement in its own transaction, and retries it after a conflict.
     ///
     /// # Errors
-    /// Where it cannot be carried out. See [`ClusterError`]: each says whether anything changed.
+    /// If the statement fails. Each [`ClusterError`] says whether anything changed.
     pub async fn query(&self, statement: &str, parameters: Parameters) -> Result<Table, ClusterError> {
         self.query_with(statement, parameters, QueryOptions::default()).await
     }
@@ -232,7 +232,7 @@ impl KotobaCluster {
     /// Like [`KotobaCluster::query`]. A statement that only reads gets the snapshot that the options ask for.
     ///
     /// # Errors
-    /// Also [`ErrorCode::Unavailable`](kotoba_rpc::error::ErrorCode::Unavailable) where the node has no such snapshot, and cannot get one.
+    /// Also [`ErrorCode::Unavailable`](kotoba_rpc::error::ErrorCode::Unavailable) if the node has no such snapshot, and cannot get one.
     pub async fn query_with(
         &self,
         statement: &str,
@@ -245,7 +245,7 @@ impl KotobaCluster {
     /// A bookmark that includes every transaction that this node has committed.
     ///
     /// # Errors
-    /// Where the node does not run.
+    /// If the node does not run.
     pub async fn bookmark(&self) -> Result<Bookmark, ClusterError> {
         Ok(self.transactions().await?.freshness_of_writes().bookmark)
     }
@@ -253,13 +253,12 @@ impl KotobaCluster {
     /// Begins a transaction.
     ///
     /// # Errors
-    /// Where the cluster cannot begin one now.
+    /// If the cluster cannot begin one now.
     pub async fn begin(&self) -> Result<Transaction, ClusterError> {
         self.transactions().await?.begin_embedded(None).await.map(Transaction)
     }
 
-    /// Runs something as a transaction and commits it: again, from its beginning, where another transaction was in its way.
-    /// An error gives it up.
+    /// Runs `body` in a transaction and commits it. A conflict restarts it from the beginning, and any other error aborts it.
     ///
     /// ```
     /// # use {kotoba_db_cluster_server::api::{KotobaCluster, Parameters}, kotoba_rpc::error::ClusterError};
@@ -282,7 +281,7 @@ impl KotobaCluster {
     /// ```
     ///
     /// # Errors
-    /// Those of `body`, and where the cluster cannot begin or commit.
+    /// Those of `body`, and if the cluster cannot begin or commit.
     pub async fn transaction<T>(
         &self,
         body: impl for<'t> FnMut(&'t mut Transaction) -> BoxFuture<'t, Result<T, ClusterError>> + Send,
@@ -293,7 +292,7 @@ impl KotobaCluster {
     /// A database of the cluster. All other methods are for `neo4j`.
     ///
     /// # Errors
-    /// [`ErrorCode::DatabaseNotFound`](kotoba_rpc::error::ErrorCode::DatabaseNotFound), or where the node does not run.
+    /// [`ErrorCode::DatabaseNotFound`](kotoba_rpc::error::ErrorCode::DatabaseNotFound), or if the node is not running.
     pub async fn database(&self, name: &str) -> Result<Database, ClusterError> {
         self.transactions()
             .await?

@@ -42,7 +42,7 @@ pub(super) fn open(root: &Path, path: &Path) -> Result<File, ClusterError> {
     })?;
     let outside = |_| wrong("a symbolic link leads out of --load-csv-dir: put the file itself there");
     let mut file = File::open(&root).map_err(unreadable)?;
-    // A link that has replaced a component since is not followed, and a named pipe does not block.
+    // A symlink that has replaced a component since the check is not followed, and a named pipe does not block.
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     for name in target.strip_prefix(&root).map_err(outside)? {
         file = openat(&file, name, flags, Mode::empty()).map_err(unreadable)?.into();

@@ -30,11 +30,11 @@ use super::Source;
 
 const REDIRECTS_MAX: usize = 5;
 /// How long a server may take to answer, or to send more.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The connection's buffer, and so the largest chunk.
 const CHUNK_BYTES_MAX: usize = 64 << 10;
 const CHUNKS_AHEAD: usize = 4;
-/// What people leave unescaped in URLs.
+/// Characters that users leave unescaped in URLs.
 const UNSAFE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// A part of a body. `None`: its end.
@@ -66,7 +66,7 @@ impl Downloader {
             (self.check(url)?, Arc::clone(self), mpsc::channel(CHUNKS_AHEAD));
         tasks.spawn(async move {
             let end = this.download(target, &sender).await.map(|()| None);
-            // Nobody is left to tell if the statement has ended.
+            // The receiver is gone if the statement has ended.
             let _ = sender.send(end).await;
         });
         Ok(Box::new(Body { chunks, current: Some(Bytes::new()) }))
@@ -101,9 +101,9 @@ impl Downloader {
         mut target: Target,
         sender: &mpsc::Sender<Chunk>,
     ) -> Result<(), String> {
-        let silent = |_| format!("the server was silent for {} s", SILENCE_MAX.as_secs());
+        let timed_out = |_| format!("the server was silent for {} s", READ_TIMEOUT.as_secs());
         for _ in 0..=REDIRECTS_MAX {
-            let (response, _connection) = timeout(SILENCE_MAX, self.get(&target)).await.map_err(silent)??;
+            let (response, _connection) = timeout(READ_TIMEOUT, self.get(&target)).await.map_err(timed_out)??;
             let (status, location) = (response.status(), response.headers().get(LOCATION));
             if let Some(location) = location.filter(|_| status.is_redirection()) {
                 let location = target.resolve(&String::from_utf8_lossy(location.as_bytes()));
@@ -119,9 +119,9 @@ impl Downloader {
             }
             let mut body = response.into_body();
             while let Some(frame) =
-                timeout(SILENCE_MAX, poll_fn(|context| Pin::new(&mut body).poll_frame(context)))
+                timeout(READ_TIMEOUT, poll_fn(|context| Pin::new(&mut body).poll_frame(context)))
                     .await
-                    .map_err(silent)?
+                    .map_err(timed_out)?
             {
                 if let Ok(data) =
                     frame.map_err(|error| format!("the download broke off: {error}"))?.into_data()
@@ -206,7 +206,7 @@ impl Target {
         )
     }
 
-    /// The URL that a `Location` header means.
+    /// Resolves a `Location` header against this URL.
     fn resolve(&self, location: &str) -> String {
         let (scheme, authority, path) =
             (self.uri.scheme_str().unwrap_or_default(), self.authority(), self.uri.path());

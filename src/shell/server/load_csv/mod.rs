@@ -84,9 +84,9 @@ impl AllowedSources {
 
 struct Reader {
     name: String,
-    /// `None`: the text is wanted as it is.
+    /// `None`: the text is returned unparsed.
     format: Option<CsvFormat>,
-    /// What the URL names, until the first read.
+    /// The encoding that the URL names. The first read takes it.
     encoding: Option<String>,
     /// `None` while another thread reads, and after an error.
     progress: Option<Progress>,

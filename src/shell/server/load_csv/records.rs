@@ -19,11 +19,11 @@ use kotoba_rpc::error::ClusterError;
 
 use super::Source;
 
-/// A page ends once its rows take about so much memory.
+/// A page ends once its rows take about this much memory.
 const PAGE_BYTES: usize = 1 << 20;
 /// The memory of a cell beside its text.
 const CELL_BYTES: usize = 96;
-/// MS-DOS marks the end of a file with it.
+/// The MS-DOS end-of-file marker.
 const END_OF_FILE: &str = "\u{1a}";
 const NAME_ENCODING: &str = "name its encoding at the end of the URL, like #encoding=windows-1252 or #encoding=utf-16le, or save it as UTF-8";
 
@@ -32,7 +32,7 @@ type Text = Decoder<BufReader<Source>>;
 pub(super) struct Records {
     rows: Rows<Text>,
     header: Option<Header>,
-    /// It is reported after the rows before it.
+    /// An error that is reported after the rows that precede it.
     error: Option<ClusterError>,
     /// The first line with more cells than the header, and whether that was reported.
     surplus: Option<(u64, bool)>,

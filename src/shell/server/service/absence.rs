@@ -20,7 +20,7 @@ use tokio::time::sleep_until;
 
 use super::{Services, Serving, members::Hop, status::NODE_TIMEOUT};
 
-/// Time is counted in ticks: a node that was paused does not blame the others for it.
+/// Time is counted in ticks, so that a pause of this node does not count against the others.
 const TICK: Duration = Duration::from_secs(1);
 
 impl Services {
@@ -33,12 +33,12 @@ impl Services {
         loop {
             sleep_until(serving.router.peers.next_tick(TICK)).await;
             let meta = handle.meta();
-            let seen = serving.observe(&meta);
+            let observation = serving.observe(&meta);
             detector.set_delay(delay());
-            detector.tick(TICK, &seen);
+            detector.tick(TICK, &observation);
             if serving.leads_meta()
-                && detector.verdict(&seen).is_some()
-                && let Err(error) = self.commit_verdict(|seen| Ok(detector.verdict(seen))).await
+                && detector.verdict(&observation).is_some()
+                && let Err(error) = self.commit_verdict(|observation| Ok(detector.verdict(observation))).await
             {
                 tracing::debug!("no absence mark has changed: {error}");
             }
@@ -56,17 +56,17 @@ impl Services {
         answer.map(drop).map_err(|status| errors::of_write(&status))
     }
 
-    /// The leader's side of [`Services::request_absence`]. It goes by its own gossip: the caller may be the one that is cut off.
+    /// The leader's side of [`Services::request_absence`]. It trusts only its own gossip, since the caller may be the partitioned one.
     pub(super) async fn do_mark_absent(&self, node: &NodeId) -> Result<(), ClusterError> {
-        self.meta_leader(Hop::PassedOn)?;
+        self.meta_leader(Hop::Forwarded)?;
         let serving = self.serving()?;
         let refused = |why: &str| {
             ClusterError::new(ErrorCode::MembersRefused, format!("node {node} is not marked absent: {why}"))
         };
-        self.commit_verdict(|seen| {
-            let peer = seen.state.active_peer(node).ok_or_else(|| refused("it is not a member"))?;
-            match seen.obstacle() {
-                _ if seen.absent.contains(&peer) => Ok(None),
+        self.commit_verdict(|observation| {
+            let peer = observation.state.active_peer(node).ok_or_else(|| refused("it is not a member"))?;
+            match observation.obstacle() {
+                _ if observation.absent.contains(&peer) => Ok(None),
                 Some(obstacle) => Err(refused(&obstacle.to_string())),
                 None if serving.failed_members().contains(&peer) => Ok(Some(Verdict::Absent(peer))),
                 None => Err(refused("it has not failed")),
@@ -75,7 +75,7 @@ impl Services {
         .await
     }
 
-    /// Judges after a quorum read, so that a deposed or isolated leader appends no stale verdict.
+    /// Decides after a quorum read, so that a deposed or isolated leader appends no stale verdict.
     async fn commit_verdict(
         &self,
         judge: impl FnOnce(&Observation<'_>) -> Result<Option<Verdict>, ClusterError>,
@@ -85,7 +85,7 @@ impl Services {
             let what = format!("rebuilding replicas needs feature level {}", FeatureLevel::AVAILABILITY);
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
-        let _turn = self.0.settling.lock().await;
+        let _guard = self.0.membership_lock.lock().await;
         let meta = self.latest_meta().await?;
         let (peer, absent) = match judge(&serving.observe(&meta))? {
             Some(Verdict::Absent(peer)) => (peer, true),
@@ -110,21 +110,21 @@ impl Services {
 }
 
 impl Serving {
-    /// The members that gossip holds failed.
+    /// The members that gossip has marked as failed.
     pub(crate) fn failed_members(&self) -> BTreeSet<PeerId> {
         let sightings = self.router.peers.sightings().into_iter();
-        sightings.filter(|(_, seen)| seen.health == Health::Failed).map(|(peer, _)| peer).insert_all()
+        sightings.filter(|(_, liveness)| liveness.health == Health::Failed).map(|(peer, _)| peer).insert_all()
     }
 
     /// Warnings for `status`. Only the meta group's leader has any, so that each is shown once.
     pub(super) fn absence_warnings(&self) -> Vec<String> {
         let router = &self.router;
         let (meta, failed) = (router.handle.shared.meta(), self.failed_members());
-        let seen = self.observe(&meta);
+        let observation = self.observe(&meta);
         if !self.database_id().is_default() || !self.leads_meta() {
             return Vec::new();
         }
-        let plan = router.handle.shared.plan(&meta, &seen.absent);
+        let plan = router.handle.shared.plan(&meta, &observation.absent);
         let capacities = router.handle.shared.disks.capacities();
         let (steps, too_full) = plan.next_commands_within(&capacities);
         let waiting =
@@ -135,13 +135,13 @@ impl Serving {
                 )
             });
         let (level, mut warnings) = (router.routing.level(), Vec::from_iter(waiting));
-        if failed.is_empty() && seen.absent.is_empty() {
+        if failed.is_empty() && observation.absent.is_empty() {
             return warnings;
         }
         let outstanding = plan.outstanding();
         for (peer, member) in meta.active() {
             let (node, has_failed) = (&member.node, failed.contains(&peer));
-            if seen.absent.contains(&peer) {
+            if observation.absent.contains(&peer) {
                 let held = meta.map.partitions().filter(|group| group.living_at(peer).is_some()).count();
                 let replicas = match outstanding[&peer].to_give {
                     0 if held == 0 => {
@@ -151,7 +151,7 @@ impl Serving {
                     moving => format!("{moving} of its replicas are still to be rebuilt"),
                 };
                 warnings.push(format!("node {node} is absent: {replicas}"));
-            } else if has_failed && let Some(obstacle) = seen.obstacle() {
+            } else if has_failed && let Some(obstacle) = observation.obstacle() {
                 warnings
                     .push(format!("node {node} has failed, and its replicas are not rebuilt: {obstacle}"));
             }
@@ -173,7 +173,7 @@ impl Serving {
         let (own, sick) = (shared.peer, shared.health.borrow().sick.clone());
         let sickness = |peer| sick.get(&peer).copied();
         let sightings = self.router.peers.sightings().into_iter();
-        let others = sightings.map(|(peer, seen)| (peer, Presence::of_peer(&seen, sickness(peer))));
+        let others = sightings.map(|(peer, liveness)| (peer, Presence::of_peer(&liveness, sickness(peer))));
         let presence = others.chain([(own, Presence::of(sickness(own)))]).insert_all();
         Observation { own, state, absent: shared.absent(), presence }
     }

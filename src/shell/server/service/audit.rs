@@ -1,4 +1,4 @@
-//! The lines of the audit log and the slow-statement log. They wait in memory until the program writes them.
+//! The audit log and the slow-statement log. Lines are buffered in memory until the program writes them.
 
 use std::{
     net::SocketAddr,
@@ -21,7 +21,7 @@ const BUFFER_BYTES_MAX: usize = 16 << 20;
 /// A longer parameter is left out.
 const PARAMETER_BYTES_MAX: usize = 4096;
 pub(super) const OK: &str = "ok";
-/// The outcome of what its client has not waited for.
+/// The outcome of a request that its client cancelled.
 pub(super) const INTERRUPTED: &str = "interrupted";
 
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ impl Default for Logs {
 #[derive(Debug)]
 pub struct LineBuffer {
     node: String,
-    /// The lines, and how many were dropped behind them.
+    /// The buffered lines, and how many were dropped after them.
     waiting: Mutex<(Vec<u8>, u64)>,
     dropped: AtomicU64,
 }
@@ -155,7 +155,8 @@ fn uses_parameter(text: &str, name: &str) -> bool {
     rests.any(|rest| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_'))
 }
 
-/// It errs on the safe side: a mistyped command counts, a URL with credentials, and how the shell and the console evaluate parameters.
+/// Errs on the safe side: it also matches mistyped commands, URLs with credentials, and the statements with which the shell and the console
+/// evaluate parameters.
 fn may_have_password(text: &str) -> bool {
     let words = text.to_ascii_lowercase();
     words.contains("passw")
@@ -183,7 +184,7 @@ impl LineBuffer {
         }
     }
 
-    /// The waiting lines. The last one tells if others were dropped.
+    /// Takes the buffered lines. The last one reports any dropped lines.
     pub fn take(&self) -> Vec<u8> {
         let (mut lines, dropped) = std::mem::take(&mut *self.waiting());
         if dropped > 0 {

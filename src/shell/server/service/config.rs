@@ -1,4 +1,4 @@
-//! What clients are told of the cluster: its nodes, and who holds and leads what.
+//! The cluster configuration for clients: nodes, replicas and leaders.
 
 use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_db_cluster_proto::v1;
@@ -18,7 +18,7 @@ impl Services {
     }
 }
 
-/// What one is told that is a member.
+/// The response to a successful join.
 pub(super) fn joined(router: &Router) -> v1::JoinResponse {
     let routing = &router.routing;
     let (state, directory) = router.handle.shared.meta_and_directory();
@@ -29,7 +29,7 @@ pub(super) fn joined(router: &Router) -> v1::JoinResponse {
     v1::JoinResponse { config: Some(config_of(routing)), meta_state: meta.encode().into() }
 }
 
-/// The configuration for clients: the members, and who leads what as far as this node knows.
+/// The configuration for clients: the members, and the leaders that this node knows.
 fn config_of(routing: &Routing) -> v1::ClusterConfig {
     let meta = routing.meta();
     let name = |peer: PeerId| meta.members.get(&peer).map(|member| member.node.0.clone());
@@ -49,7 +49,7 @@ fn config_of(routing: &Routing) -> v1::ClusterConfig {
     let partitions = routing.partitions().map(|partition: PartitionId| {
         let group = meta.map.partition(partition);
         let names = |places: &[ReplicaPlace]| {
-            // Clients look for data.
+            // Tie-breakers hold no data.
             places
                 .iter()
                 .filter(|place| !place.peer.is_tie_breaker())
@@ -73,7 +73,7 @@ fn config_of(routing: &Routing) -> v1::ClusterConfig {
     }
 }
 
-/// `HOST:PORT` in its two parts; a text without a port keeps it whole.
+/// Splits `HOST:PORT`. Without a valid port, the whole text is the host and the port is 0.
 pub(crate) fn split_address(address: &str) -> (String, u32) {
     match address.rsplit_once(':') {
         Some((host, port)) => match port.parse::<u16>() {

@@ -1,9 +1,8 @@
-//! The unary consensus RPCs, one message a call.
+//! The unary consensus RPCs, with one Raft message per call.
 //!
-//! The nodes themselves speak over their peer streams; these calls put the same messages before the
-//! same core and return its answer. What a call leaves out is filled in: no group means the meta
-//! group, replicas follow from the node ids and the partition map. Nothing is believed that a peer
-//! stream would not believe: the core checks the message, the caller must be named as a member.
+//! Nodes use their peer streams instead. These calls step the same core with the same messages, and return its reply. Omitted fields get
+//! defaults: the meta group, and the replicas that follow from the node ids and the partition map. Validation is as on a peer stream: the
+//! core checks the message, and the caller must be named as a member.
 
 use std::time::Duration;
 
@@ -25,12 +24,12 @@ use tokio::{sync::oneshot, time::timeout};
 
 use super::Services;
 
-/// How long the core may take to answer. It is silent where it does not believe a message.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long to wait for the core's reply. It sends none for a message that it rejects.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Who speaks to whom, in which group.
+/// The group, sender and receiver of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Ends {
+struct Endpoints {
     group: GroupId,
     from: ReplicaId,
     to: ReplicaId,
@@ -41,8 +40,8 @@ impl Services {
         &self,
         request: v1::VoteRequest,
     ) -> Result<v1::VoteResponse, ClusterError> {
-        let ends =
-            self.ends(request.group, &request.candidate_id, (request.from, request.to), &request.cluster_id)?;
+        let endpoints =
+            self.endpoints(request.group, &request.candidate_id, (request.from, request.to), &request.cluster_id)?;
         let campaign = Term(request.term);
         let (ballot, term) = if request.pre_vote {
             (VoteKind::PreVote, Term(request.term.saturating_sub(1)))
@@ -56,13 +55,13 @@ impl Services {
             last,
             reason: CampaignReason::LeaderLost,
         });
-        let answer = self.consult(ends, term, body, Vec::new()).await?;
+        let answer = self.step_core(endpoints, term, body, Vec::new()).await?;
         Ok(match answer {
             Some(Message { term, body: Body::RequestVoteReply(reply), .. }) => {
                 v1::VoteResponse { term: term.0, vote_granted: reply.granted }
             }
-            // A replica that hears its leader does not answer candidates.
-            Some(_) | None => v1::VoteResponse { term: self.term(ends.group)?, vote_granted: false },
+            // A replica with a live leader ignores vote requests.
+            Some(_) | None => v1::VoteResponse { term: self.term(endpoints.group)?, vote_granted: false },
         })
     }
 
@@ -70,11 +69,11 @@ impl Services {
         &self,
         request: v1::AppendEntriesRequest,
     ) -> Result<v1::AppendEntriesResponse, ClusterError> {
-        let ends =
-            self.ends(request.group, &request.leader_id, (request.from, request.to), &request.cluster_id)?;
+        let endpoints =
+            self.endpoints(request.group, &request.leader_id, (request.from, request.to), &request.cluster_id)?;
         let term = Term(request.term);
         let (append, payloads) = append_of(request)?;
-        let answer = self.consult(ends, term, Body::Append(append), payloads).await?;
+        let answer = self.step_core(endpoints, term, Body::Append(append), payloads).await?;
         match answer {
             Some(Message { term, body: Body::AppendReply(reply), .. }) => Ok(match reply.outcome {
                 AppendOutcome::Accepted(index) => {
@@ -89,7 +88,7 @@ impl Services {
             }
             None => {
                 let what =
-                    format!("replica {} of group {} did not answer the append", ends.to.0, ends.group.0);
+                    format!("replica {} of group {} did not answer the append", endpoints.to.0, endpoints.group.0);
                 Err(ClusterError::new(ErrorCode::UnknownOutcome, what))
             }
         }
@@ -116,27 +115,27 @@ impl Services {
         })
     }
 
-    /// Puts a message before the core; `None` where it does not answer.
-    async fn consult(
+    /// Steps the core with a message. `None` if it does not reply.
+    async fn step_core(
         &self,
-        ends: Ends,
+        endpoints: Endpoints,
         term: Term,
         body: Body,
         payloads: Vec<Bytes>,
     ) -> Result<Option<Message>, ClusterError> {
         let handle = &self.serving()?.router.handle;
-        let message = Message { from: ends.from, to: ends.to, term, body };
+        let message = Message { from: endpoints.from, to: endpoints.to, term, body };
         let (reply, answer) = oneshot::channel();
-        let command = Command::Consensus { group: ends.group, message, payloads, reply };
+        let command = Command::Consensus { group: endpoints.group, message, payloads, reply };
         handle.send(command).await.map_err(|error| of_request(error, PartitionId(0)))?;
-        Ok(timeout(ANSWER_TIMEOUT, answer).await.ok().and_then(Result::ok))
+        Ok(timeout(REPLY_TIMEOUT, answer).await.ok().and_then(Result::ok))
     }
 
     fn term(&self, group: GroupId) -> Result<u64, ClusterError> {
         Ok(self.serving()?.router.routing.term(group))
     }
 
-    fn ends(&self, group: u32, node: &str, ids: (u64, u64), cluster: &str) -> Result<Ends, ClusterError> {
+    fn endpoints(&self, group: u32, node: &str, ids: (u64, u64), cluster: &str) -> Result<Endpoints, ClusterError> {
         let handle = &self.serving()?.router.handle;
         let meta = handle.meta();
         if !cluster.is_empty() && ClusterId::from_hex(cluster) != Some(meta.cluster_id) {
@@ -155,14 +154,14 @@ fn member(meta: &MetaState, node: &str) -> Result<kotoba_consensus::raft::PeerId
     })
 }
 
-/// The replicas a message is from and to. Ids that are given must be the ones the map knows.
+/// Resolves a message's sender and receiver. Any ids that are given must match the map.
 fn resolve(
     meta: &MetaState,
     group: GroupId,
     node: &str,
     (from, to): (u64, u64),
     own: impl Fn(&kotoba_placement::GroupDescriptor) -> Option<ReplicaId>,
-) -> Result<Ends, ClusterError> {
+) -> Result<Endpoints, ClusterError> {
     let peer = member(meta, node)?;
     let missing = |whose: &str| {
         ClusterError::new(ErrorCode::NotFound, format!("{whose} has no replica of group {}", group.0))
@@ -183,10 +182,10 @@ fn resolve(
         );
         return Err(ClusterError::new(ErrorCode::Superseded, what));
     }
-    Ok(Ends { group, from: sender, to: receiver })
+    Ok(Endpoints { group, from: sender, to: receiver })
 }
 
-/// The core's form of the call, and the payload of each entry.
+/// Converts the request to the core's append, and the payload of each entry.
 fn append_of(request: v1::AppendEntriesRequest) -> Result<(Append, Vec<Bytes>), ClusterError> {
     if request.entries.len() as u64 > APPEND_ENTRIES_MAX {
         let what = format!(
@@ -228,7 +227,7 @@ fn append_of(request: v1::AppendEntriesRequest) -> Result<(Append, Vec<Bytes>), 
     Ok((append, payloads))
 }
 
-/// The bytes of an entry: as given, or of the operation that is given instead.
+/// An entry's payload: the given bytes, or else the encoded operation.
 fn payload_of(
     entry: v1::LogEntry,
     configurations: &mut Vec<ConfigurationEntry>,
@@ -343,9 +342,9 @@ mod tests {
         let own = |descriptor: &kotoba_placement::GroupDescriptor| {
             descriptor.replica_at(kotoba_consensus::raft::PeerId(1))
         };
-        let ends = resolve(&meta, GroupId::META, "b", (0, 0), own).expect("both are members");
-        assert_ne!(ends.from, ends.to);
-        assert_eq!(resolve(&meta, GroupId::META, "b", (ends.from.0, ends.to.0), own), Ok(ends));
+        let endpoints = resolve(&meta, GroupId::META, "b", (0, 0), own).expect("both are members");
+        assert_ne!(endpoints.from, endpoints.to);
+        assert_eq!(resolve(&meta, GroupId::META, "b", (endpoints.from.0, endpoints.to.0), own), Ok(endpoints));
         assert!(resolve(&meta, GroupId::META, "b", (99, 0), own).is_err());
         assert!(resolve(&meta, GroupId::META, "c", (0, 0), own).is_err());
         assert!(resolve(&meta, GroupId(9), "b", (0, 0), own).is_err());

@@ -1,11 +1,11 @@
 //! Background consistency checks between replicas.
 //!
-//! From time to time the leader of a partition enters a marker into its log. Each replica remembers the digest that its
-//! state machine keeps there, and the leader asks for it; no row is read. A replica that holds another state than a
-//! majority is told so. Its node asks the others itself, takes the replica out of service as a damaged one, and has it
-//! replaced ([`super::replica_repair`]). Where no state has a majority nothing is replaced.
+//! A partition's leader periodically appends a marker to its log. Each replica records its state machine's running digest at the marker,
+//! and the leader collects the digests, so no row is read. A replica that differs from the majority is notified. Its node confirms that
+//! with the other replicas, marks the replica as damaged, and has it replaced ([`super::replica_repair`]). If no digest has a majority,
+//! nothing is replaced.
 //!
-//! Where nothing was appended behind the last marker there is no new one, so groups that hibernate are not woken.
+//! No new marker is appended if the last one is still the last entry, so hibernating groups are not woken.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,20 +36,20 @@ use tokio::time::{sleep, timeout};
 
 use super::Services;
 
-/// Between two partitions, however short the interval is.
+/// The minimum pause between two partitions.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// Compares the replicas of the partitions that this node leads, one partition after the other.
 pub(crate) struct ConsistencyChecker {
     services: Services,
-    /// In this time each partition has its turn.
+    /// Each partition is checked once per interval.
     interval: Duration,
     compared: BTreeMap<GroupId, Compared>,
-    /// Partitions whose replicas hold different states, none of them held by a majority.
+    /// Partitions whose replicas differ, with no majority for any digest.
     disputed: BTreeSet<GroupId>,
 }
 
-/// What replicas hold at the last marker of their partition.
+/// The digests at a partition's last marker.
 struct Compared {
     marker: Index,
     digests: Digests,
@@ -58,22 +58,22 @@ struct Compared {
 type Digests = BTreeMap<ReplicaId, u128>;
 
 impl ConsistencyChecker {
-    /// Where the interval is zero, nothing is ever compared.
+    /// An interval of zero disables the checks.
     pub(crate) fn new(services: &Services, interval: Duration) -> Self {
         let services = services.clone();
         Self { services, interval, compared: BTreeMap::new(), disputed: BTreeSet::new() }
     }
 
-    /// Ends only where nothing is to be compared.
+    /// Returns only if the checks are disabled.
     pub(crate) async fn run(mut self) {
         let mut last = None;
         while !self.interval.is_zero() {
-            let led = self.services.led();
-            let share = self.interval / u32::try_from(led.len()).unwrap_or(u32::MAX).max(1);
-            sleep(share.max(PAUSE_MIN)).await;
-            self.compared.retain(|partition, _| led.binary_search(partition).is_ok());
-            self.disputed.retain(|partition| led.binary_search(partition).is_ok());
-            let next = led.iter().find(|partition| Some(**partition) > last).or_else(|| led.first());
+            let led_partitions = self.services.led_partitions();
+            let pause = self.interval / u32::try_from(led_partitions.len()).unwrap_or(u32::MAX).max(1);
+            sleep(pause.max(PAUSE_MIN)).await;
+            self.compared.retain(|partition, _| led_partitions.binary_search(partition).is_ok());
+            self.disputed.retain(|partition| led_partitions.binary_search(partition).is_ok());
+            let next = led_partitions.iter().find(|partition| Some(**partition) > last).or_else(|| led_partitions.first());
             if let Some(&partition) = next
                 && let Err(error) = self.compare(partition).await
             {
@@ -92,7 +92,7 @@ impl ConsistencyChecker {
             (self.services.of_layout(LayoutId::of(group))?, PartitionId(group.local().0 - 1));
         let router = &services.serving()?.router;
         let handle = &router.handle;
-        // As long as a member may be of a version that does not know these markers the level is lower.
+        // Below this level, a member may run a version that does not know these markers.
         if handle.shared.level() < FeatureLevel::CONTENTS {
             return Ok(());
         }
@@ -103,10 +103,10 @@ impl ConsistencyChecker {
         let known = self.compared.remove(&group).filter(|known| applied == Some(known.marker));
         let mut compared = match known {
             Some(known) => known,
-            None => Compared { marker: enter_marker(router, partition).await?, digests: Digests::new() },
+            None => Compared { marker: propose_marker(router, partition).await?, digests: Digests::new() },
         };
         let comparison = Comparison { router, members, partition, marker: compared.marker };
-        comparison.ask(&mut compared.digests).await;
+        comparison.collect_digests(&mut compared.digests).await;
         let verdict = judge(&members.replicas, &compared.digests);
         if verdict != Verdict::Disputed {
             self.disputed.remove(&group);
@@ -120,12 +120,12 @@ impl ConsistencyChecker {
             tracing::error!("{}", ClusterError::new(ErrorCode::StatesDiffer, what).report());
         }
         if let Verdict::Wrong(wrong) = verdict {
-            // Whoever is still there the next time is asked and told again.
+            // Forget the wrong digests, so that a replica that still exists is checked and notified again.
             compared.digests.retain(|replica, _| !wrong.contains(replica));
             for place in members.places().filter(|place| wrong.contains(&place.replica)) {
                 if place.peer == handle.shared.peer {
-                    services.check_own(partition, compared.marker).await?;
-                } else if let Err(error) = comparison.digest_of(place, Is::Wrong).await {
+                    services.verify_own_replica(partition, compared.marker).await?;
+                } else if let Err(error) = comparison.digest_of(place, Finding::Wrong).await {
                     tracing::warn!(replica = %place.replica, "a wrong replica is not told so: {}", error.what());
                 }
             }
@@ -135,17 +135,17 @@ impl ConsistencyChecker {
     }
 }
 
-/// Has the members remember what they hold.
-async fn enter_marker(router: &Router, partition: PartitionId) -> Result<Index, ClusterError> {
+/// Commits a marker, at which the replicas record their digests.
+async fn propose_marker(router: &Router, partition: PartitionId) -> Result<Index, ClusterError> {
     let proposing = router.handle.propose(partition.group(), Entry::Verify(BACKGROUND).encode());
     let slow = |_| ClusterError::new(ErrorCode::Unavailable, "its marker is not committed in time");
     let applied = timeout(router.deadline, proposing).await.map_err(slow)?;
     Ok(applied.map_err(|error| of_request(error, partition))?.index)
 }
 
-/// What a replica is taken for that is asked for its digest.
+/// What a digest request tells the replica about itself.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Is {
+enum Finding {
     Unknown,
     Wrong,
 }
@@ -159,13 +159,13 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Adds the digests that are missing, as far as their nodes are there and tell them.
-    async fn ask(&self, digests: &mut Digests) {
+    /// Fetches the missing digests from the nodes that respond.
+    async fn collect_digests(&self, digests: &mut Digests) {
         for place in self.members.places() {
             if digests.contains_key(&place.replica) || place.peer.is_tie_breaker() {
                 continue;
             }
-            match self.digest_of(place, Is::Unknown).await {
+            match self.digest_of(place, Finding::Unknown).await {
                 Ok(digest) => _ = digests.insert(place.replica, digest),
                 Err(error) => {
                     tracing::debug!(replica = %place.replica, "a replica is not compared: {}", error.what());
@@ -174,25 +174,25 @@ impl Comparison<'_> {
         }
     }
 
-    async fn digest_of(&self, place: &ReplicaPlace, is: Is) -> Result<u128, ClusterError> {
+    async fn digest_of(&self, place: &ReplicaPlace, finding: Finding) -> Result<u128, ClusterError> {
         let Self { router, partition, marker, .. } = self;
         if place.peer == router.handle.shared.peer {
             return own_digest(router, *partition, *marker);
         }
-        let away = || ClusterError::new(ErrorCode::Unavailable, "its node is not connected");
+        let disconnected = || ClusterError::new(ErrorCode::Unavailable, "its node is not connected");
         let address = router.routing.address(place.peer);
-        let address = address.filter(|_| router.peers.is_connected(place.peer)).ok_or_else(away)?;
+        let address = address.filter(|_| router.peers.is_connected(place.peer)).ok_or_else(disconnected)?;
         let mut client = router.channels.cluster(&address)?;
         let request = v1::VerifyDigestRequest {
             partition: partition.0,
             log_index: marker.0,
             kept: true,
-            differs: is == Is::Wrong,
+            differs: finding == Finding::Wrong,
         };
         let call = |request| async move { client.verify_digest(request).await };
-        let told = net::within(router.deadline, request, call).await;
-        let told = told.map_err(|status| errors::of_status(&status))?.into_inner();
-        u128::from_str_radix(&told.digest, 16).map_err(|_| errors::malformed("a node tells no digest"))
+        let response = net::within(router.deadline, request, call).await;
+        let response = response.map_err(|status| errors::of_status(&status))?.into_inner();
+        u128::from_str_radix(&response.digest, 16).map_err(|_| errors::malformed("a node tells no digest"))
     }
 }
 
@@ -207,14 +207,14 @@ fn own_digest(router: &Router, partition: PartitionId, marker: Index) -> Result<
 
 impl Services {
     /// The partitions of all databases that this node leads, by their global ids, in order.
-    fn led(&self) -> Vec<GroupId> {
+    fn led_partitions(&self) -> Vec<GroupId> {
         let Ok(serving) = self.serving() else { return Vec::new() };
         let hints = serving.router.handle.shared.hints.read().expect("no holder of this lock panics");
-        let led = hints.iter().filter(|(_, hint)| hint.leads());
-        led.map(|(&group, _)| group).filter(|group| !group.is_control()).collect()
+        let led_partitions = hints.iter().filter(|(_, hint)| hint.leads());
+        led_partitions.map(|(&group, _)| group).filter(|group| !group.is_control()).collect()
     }
 
-    /// Another node compares this one's replica with others.
+    /// Serves another node's digest request.
     pub(super) async fn do_compare(
         &self,
         request: v1::VerifyDigestRequest,
@@ -228,21 +228,21 @@ impl Services {
         applied.map_err(|error| of_request(error, partition))?;
         let digest = own_digest(router, partition, marker)?;
         if request.differs {
-            self.check_own(partition, marker).await?;
+            self.verify_own_replica(partition, marker).await?;
         }
         Ok(v1::VerifyDigestResponse { ready: true, digest: format!("{digest:032x}"), keys: 0 })
     }
 
-    /// Takes this node's replica out of service where it holds another state than a majority. Whoever says that it does
-    /// is not believed: the others are asked.
-    async fn check_own(&self, partition: PartitionId, marker: Index) -> Result<(), ClusterError> {
+    /// Takes this node's replica out of service if it differs from the majority. The notification is not trusted: this node fetches the
+    /// digests itself.
+    async fn verify_own_replica(&self, partition: PartitionId, marker: Index) -> Result<(), ClusterError> {
         let router = &self.serving()?.router;
         let (handle, meta) = (&router.handle, router.handle.meta());
         let members = meta.map.group(partition.group()).filter(|members| members.is_settled());
         let Some(members) = members else { return Ok(()) };
         let Some(replica) = members.replica_at(handle.shared.peer) else { return Ok(()) };
         let mut digests = Digests::new();
-        Comparison { router, members, partition, marker }.ask(&mut digests).await;
+        Comparison { router, members, partition, marker }.collect_digests(&mut digests).await;
         let verdict = judge(&members.replicas, &digests);
         if !matches!(verdict, Verdict::Wrong(wrong) if wrong.contains(&replica)) {
             return Ok(());
@@ -255,14 +255,14 @@ impl Services {
     }
 }
 
-/// What the digests of replicas at one marker say.
+/// The result of comparing the digests at one marker.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Those that are known are the same.
+    /// All known digests are equal.
     Same,
-    /// A majority of the voters holds one state, and these replicas another.
+    /// These replicas differ from a majority of the voters.
     Wrong(BTreeSet<ReplicaId>),
-    /// They differ, and no majority is known to hold one state.
+    /// The digests differ, and none is known to have a majority.
     Disputed,
 }
 
@@ -309,7 +309,7 @@ mod tests {
         assert_eq!(judged(&voters(2), &[(1, 7), (2, 8)]), Verdict::Disputed);
         assert_eq!(judged(&voters(4), &[(1, 7), (2, 7), (3, 8), (4, 8)]), Verdict::Disputed);
         assert_eq!(judged(&voters(5), &[(1, 7), (2, 8), (3, 7), (4, 9), (5, 7)]), wrong(&[2, 4]));
-        // Replica 9 and 10 learn: they decide nothing, and may be wrong.
+        // Replicas 9 and 10 are learners: they do not count towards a majority, but may be wrong.
         assert_eq!(judged(&voters(2), &[(1, 7), (2, 8), (9, 8), (10, 8)]), Verdict::Disputed);
         assert_eq!(judged(&voters(2), &[(1, 7), (2, 7), (9, 8)]), wrong(&[9]));
     }

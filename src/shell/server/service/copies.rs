@@ -1,4 +1,4 @@
-//! The gRPC service that loads backups and batches, and sends states to replicas that have lost theirs.
+//! The gRPC service for bulk loads and imports, and for snapshots that repair a damaged replica.
 
 use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_db_cluster_proto::v1::{self, copy_service_server::CopyService};
@@ -6,7 +6,7 @@ use kotoba_node::handle::calls::Call;
 use kotoba_placement::database::LayoutId;
 use tonic::{Request, Response, Status};
 
-use super::{Answers, Services, access::Permit, answer};
+use super::{ResponseStream, Services, access::Permit, answer};
 
 #[tonic::async_trait]
 impl CopyService for Services {
@@ -49,12 +49,12 @@ impl CopyService for Services {
         ))
     }
 
-    type FetchStateStream = Answers<v1::BackupPart>;
+    type FetchStateStream = ResponseStream<v1::BackupPart>;
 
     async fn fetch_state(
         &self,
         request: Request<v1::FetchStateRequest>,
-    ) -> Result<Response<Answers<v1::BackupPart>>, Status> {
+    ) -> Result<Response<ResponseStream<v1::BackupPart>>, Status> {
         let v1::FetchStateRequest { group, min_index } = request.into_inner();
         answer(self.send_state(GroupId(group), Index(min_index)).await)
     }

@@ -57,7 +57,7 @@ impl Services {
     }
 }
 
-/// What fails is tried again at the next change of the directory, and at the next start.
+/// A failed deletion is retried at the next change of the directory, and at the next start.
 #[cfg(not(madsim))]
 fn delete_folders(
     data_dir: &std::path::Path,

@@ -71,12 +71,12 @@ impl Services {
         successor.map_or(Cow::Borrowed(self), Cow::Owned)
     }
 
-    /// The same after the end of a pause.
+    /// Like `current`, but waits while the database is paused.
     pub(crate) async fn unpaused(&self) -> Result<Self, ClusterError> {
         self.of_manager(self.serving()?.transactions.serving().await)
     }
 
-    /// Refuses a client that goes through the partitions of an earlier layout. One that does not tell their count may be such a client.
+    /// Refuses a client that iterates over the partitions of an earlier layout. A client that sends no count may be one.
     pub(super) fn check_partition_count(&self, metadata: &MetadataMap) -> Result<(), ClusterError> {
         let handle = &self.serving()?.router.handle;
         match metadata.get(database::PARTITIONS_HEADER) {
@@ -105,7 +105,7 @@ impl Services {
         self.of_manager(self.serving()?.databases.open(named, login).await?.serving().await)
     }
 
-    /// The same for the cluster's own work, which goes on in a dropped database.
+    /// The services of a layout, for internal work, which continues in a dropped database.
     pub(super) fn of_layout(&self, id: LayoutId) -> Result<Self, ClusterError> {
         self.of_manager(self.serving()?.databases.for_peer(id)?)
     }

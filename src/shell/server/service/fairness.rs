@@ -1,19 +1,19 @@
-//! Keeps a statement that computes for long from delaying everybody on its thread.
+//! Cooperative time slicing, so that a long computation does not starve the other tasks on its thread.
 
 use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use tokio::{task::yield_now, time::Instant};
 
-/// Work after which sockets and timers are looked at.
-const TURN: Duration = Duration::from_millis(1);
+/// The compute time after which sockets and timers are polled.
+const TIME_SLICE: Duration = Duration::from_millis(1);
 
-/// A statement knows no runtime, and gives way by waking itself. The runtime then polls it dozens of times before it looks at
-/// sockets and timers, heartbeats among them. Its own way to yield lets those go first.
-pub(super) async fn taking_turns<T>(work: impl Future<Output = T>) -> T {
+/// A statement is runtime-agnostic, and yields by waking itself. Tokio then polls it dozens of times before it checks sockets and timers,
+/// including heartbeats. `yield_now` lets those run first.
+pub(super) async fn with_yielding<T>(work: impl Future<Output = T>) -> T {
     let (mut work, mut worked) = (pin!(work), Duration::ZERO);
     loop {
-        let turn = poll_fn(|context| {
-            if worked >= TURN {
+        let slice = poll_fn(|context| {
+            if worked >= TIME_SLICE {
                 return Poll::Ready(None);
             }
             let began = Instant::now();
@@ -21,7 +21,7 @@ pub(super) async fn taking_turns<T>(work: impl Future<Output = T>) -> T {
             worked += began.elapsed();
             polled.map(Some)
         });
-        if let Some(done) = turn.await {
+        if let Some(done) = slice.await {
             return done;
         }
         worked = Duration::ZERO;

@@ -1,4 +1,4 @@
-//! Whether a node is live and ready. One loop finds out; the probes and gRPC health tell what it found last.
+//! Liveness and readiness. One loop runs the checks, and the HTTP probes and gRPC health report its last result.
 //!
 //! Liveness never depends on other nodes: restarting this one would not bring them back.
 //! Readiness does not depend on single partitions: one without a leader would take all nodes out of service, and no other node
@@ -20,7 +20,7 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::{
     Services, Serving,
-    status::{LEADER_TIMEOUT, silent_groups},
+    status::{LEADER_TIMEOUT, leaderless_groups},
 };
 
 /// The pause between two checks of a node that is ready, and of one that is not.
@@ -28,13 +28,13 @@ const READY_INTERVAL: Duration = Duration::from_secs(2);
 const UNREADY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the driver may take to answer. It never waits for a disk or the network.
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node that has found its cluster waits for leaders of all partitions, before it does without some.
+/// How long a node that has joined waits for all partitions to have leaders, before it becomes ready without some.
 const ELECTIONS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The names under which gRPC health tells readiness, and liveness.
+/// The gRPC health service names for readiness and liveness.
 const READINESS: [&str; 3] = ["", "kotoba.cluster.v1.ClusterService", "readiness"];
 const LIVENESS: &str = "liveness";
 
-/// What a node is fit for.
+/// A node's probe state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
     Starting,
@@ -46,7 +46,7 @@ pub(crate) enum Condition {
     Stopping,
 }
 
-/// A node's condition. Clones are the same one.
+/// A node's condition. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Health {
     condition: Arc<Mutex<Condition>>,
@@ -70,23 +70,23 @@ impl Health {
 
     /// Keeps the condition up to date, for ever.
     pub(crate) async fn watch(self, services: Services) {
-        let (mut in_touch, mut was_ready) = (None, false);
+        let (mut first_contact, mut was_ready) = (None, false);
         let mut verdicts = services.opened().await.router.handle.shared.health.subscribe();
         loop {
             let current = services.current();
-            let mut checks = Checks { serving: current.opened().await, in_touch, was_ready };
+            let mut checks = Checks { serving: current.opened().await, first_contact, was_ready };
             let condition = checks.condition(&self.condition()).await;
-            (in_touch, was_ready) = (checks.in_touch, checks.was_ready);
+            (first_contact, was_ready) = (checks.first_contact, checks.was_ready);
             let is_ready = condition == Condition::Ready;
-            self.tell(condition).await;
+            self.set_condition(condition).await;
             // A new verdict ends the pause.
             let _ =
                 timeout(if is_ready { READY_INTERVAL } else { UNREADY_INTERVAL }, verdicts.changed()).await;
         }
     }
 
-    /// What is said from now on. Those who watch hear only of changes.
-    pub(crate) async fn tell(&self, condition: Condition) {
+    /// Sets the condition. Watchers are notified only of changes.
+    pub(crate) async fn set_condition(&self, condition: Condition) {
         let (is_ready, is_live) = (condition == Condition::Ready, condition != Condition::Stuck);
         let before =
             std::mem::replace(&mut *self.condition.lock().expect("no holder of this lock panics"), condition);
@@ -98,7 +98,7 @@ impl Health {
         }
     }
 
-    /// Ends the streams of those who watch: a node that stops waits for its clients.
+    /// Ends the watchers' streams, which would delay a shutdown.
     pub(crate) async fn end(&mut self) {
         for service in READINESS.into_iter().chain([LIVENESS]) {
             self.reporter.clear_service_status(service).await;
@@ -116,11 +116,11 @@ fn status(holds: bool) -> ServingStatus {
     if holds { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
-/// What a node asks itself again and again.
+/// The state of the periodic checks.
 struct Checks<'a> {
     serving: &'a Serving,
     /// When the meta group's leader first answered.
-    in_touch: Option<Instant>,
+    first_contact: Option<Instant>,
     was_ready: bool,
 }
 
@@ -129,18 +129,18 @@ impl Checks<'_> {
         let Ok(Ok(groups)) = timeout(DRIVER_TIMEOUT, self.serving.router.handle.status()).await else {
             return Condition::Stuck;
         };
-        // So it is after one of the node's threads has died.
+        // This fault means that one of the node's threads has died.
         let fault = self.serving.router.routing.fault(GroupId::META);
         if fault.is_some_and(|fault| fault.code() == ErrorCode::Internal) {
             return Condition::Stuck;
         }
-        let hindrance = self.hindrance(&groups, before).await;
-        self.was_ready |= hindrance.is_none();
-        hindrance.map_or(Condition::Ready, Condition::Unready)
+        let unready_reason = self.unready_reason(&groups, before).await;
+        self.was_ready |= unready_reason.is_none();
+        unready_reason.map_or(Condition::Ready, Condition::Unready)
     }
 
-    /// Why clients are better served elsewhere. Everybody may read it, so it names no file and no data.
-    async fn hindrance(&mut self, groups: &[GroupStatus], before: &Condition) -> Option<&'static str> {
+    /// Why the node is not ready. The text is public, so it names no file and no data.
+    async fn unready_reason(&mut self, groups: &[GroupStatus], before: &Condition) -> Option<&'static str> {
         let router = &self.serving.router;
         if router.handle.shared.disk_full.load(Relaxed) {
             return Some("its disk is full");
@@ -164,12 +164,12 @@ impl Checks<'_> {
         if *before == Condition::Ready && groups.iter().all(|group| group.fault.is_none()) {
             return None;
         }
-        let is_early = self.in_touch.get_or_insert_with(Instant::now).elapsed() < ELECTIONS_TIMEOUT;
-        let silent = silent_groups(self.serving).await;
-        if is_early && !self.was_ready && !silent.is_empty() {
+        let is_early = self.first_contact.get_or_insert_with(Instant::now).elapsed() < ELECTIONS_TIMEOUT;
+        let leaderless = leaderless_groups(self.serving).await;
+        if is_early && !self.was_ready && !leaderless.is_empty() {
             return Some("it waits for leaders of partitions");
         }
-        let led = groups.iter().filter(|status| silent.binary_search(&status.group).is_err());
+        let led = groups.iter().filter(|status| leaderless.binary_search(&status.group).is_err());
         if led.clone().any(|status| status.fault.is_some()) {
             return Some("it has replicas that are out of service");
         }
@@ -179,7 +179,7 @@ impl Checks<'_> {
             .then_some("its replicas are catching up")
     }
 
-    /// Whether a replica of a further database is behind its leader. A group without one hinders nothing.
+    /// Whether a replica of a non-default database lags behind its leader. Groups without a leader are ignored.
     async fn lags_in_databases(&self) -> bool {
         let handle = &self.serving.router.handle;
         let lags = |group: GroupId| async move {
@@ -199,7 +199,7 @@ impl Checks<'_> {
         join_all(Vec::from_iter(held.map(|group| lags(group.group)))).await.iter().any(Option::is_some)
     }
 
-    /// Waits until the replica here has applied what is committed now. False where that takes too long.
+    /// Waits until the local replica has applied the current commit index. Returns false on a timeout.
     async fn catch_up(&self, group: GroupId) -> bool {
         let router = &self.serving.router;
         let (meta, own) = (router.routing.meta(), router.handle.shared.peer);
@@ -207,7 +207,7 @@ impl Checks<'_> {
             group.replica_at(own).is_some_and(|replica| group.changing.contains(&replica))
         });
         match PartitionId::of_group(group).filter(|_| router.routing.is_here(group)) {
-            // What moves to a node that has served does not hinder it.
+            // A replica that is moving here does not make a node unready once it has been ready.
             _ if is_arriving => self.was_ready,
             Some(partition) => router.barriers.fresh(partition, ReadMode::Index).await.is_ok(),
             None => true,

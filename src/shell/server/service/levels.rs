@@ -10,15 +10,15 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use super::Services;
 
 impl Services {
-    /// Has the meta group, which this node leads, raise the level, if every member can do it and none can go back.
+    /// Raises the level in the meta group, which this node leads, if every member supports it and none can be downgraded.
     pub(crate) async fn raise_level(&self, level: FeatureLevel) -> Result<(), ClusterError> {
-        // Nobody is let in meanwhile who would then read what it cannot.
-        let _turn = self.0.settling.lock().await;
+        // No node may join meanwhile, since it might not support the new level.
+        let _guard = self.0.membership_lock.lock().await;
         let meta = self.latest_meta().await?;
         let own = self.serving()?.router.handle.shared.peer;
         let followers: BTreeSet<_> = meta.followers().insert_all();
         for peer in followers.iter().filter(|peer| **peer != own) {
-            self.check_able(&meta.members[peer], level).await?;
+            self.check_supports(&meta.members[peer], level).await?;
         }
         let able = followers.into_iter().collect();
         self.decide(LevelCommand::Raise { level, able }.encode()).await?;
@@ -26,14 +26,14 @@ impl Services {
         Ok(())
     }
 
-    async fn check_able(&self, member: &Member, level: FeatureLevel) -> Result<(), ClusterError> {
+    async fn check_supports(&self, member: &Member, level: FeatureLevel) -> Result<(), ClusterError> {
         let hello = self.serving()?.router.peers.who_answers(&member.address).await;
-        let is_able = hello.is_some_and(|hello| {
+        let is_ready = hello.is_some_and(|hello| {
             hello.incarnation == member.incarnation
                 && hello.level >= level
                 && hello.data_dir_format >= format_of(level)
         });
-        if is_able {
+        if is_ready {
             return Ok(());
         }
         let what =

@@ -52,7 +52,7 @@ impl Services {
                         found.extend(hello.public_key.map(|key| (member.incarnation, key)));
                     }
                 }
-                let _turn = self.0.settling.lock().await;
+                let _guard = self.0.membership_lock.lock().await;
                 if let Err(error) = self.register_keys(&found).await {
                     tracing::debug!(%error, "the members' keys are not registered yet");
                 }

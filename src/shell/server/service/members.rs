@@ -1,5 +1,5 @@
-//! The members, and what each is there for. What is asked here is decided by the meta group: any node takes
-//! a request and passes it on, once, to the node that leads it.
+//! Membership administration: roles, removal and replica replacement. Any node accepts a request and forwards it, at most once, to the meta
+//! group's leader.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,14 +36,14 @@ use tonic::{
 
 use super::{Services, config::joined, status::NODE_TIMEOUT};
 
-/// How long it may take to deliver what it had when it was to leave.
+/// How long a leaving node may take to deliver the writes that it had queued.
 const QUEUE_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a node that is to leave is asked what it has to deliver.
-const QUEUE_LOOK: Duration = Duration::from_millis(50);
-/// Metadata of a request that a node passed on, and that is not passed on again.
+/// How often a leaving node's queue is polled.
+const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Metadata that marks a forwarded request, which is not forwarded again.
 const FORWARDED_KEY: &str = "kdb-forwarded";
 
-/// Metadata of a request to replace a replica of the meta group, which is no partition: the replica's number.
+/// Metadata with the id of a meta group replica to replace. The request's own fields can only name a partition.
 const META_REPLICA_KEY: &str = "kdb-meta-replica";
 
 /// The replica of the meta group that a request names.
@@ -51,8 +51,8 @@ pub(super) fn meta_replica(metadata: &MetadataMap) -> Option<ReplicaId> {
     metadata.get(META_REPLICA_KEY)?.to_str().ok()?.parse().ok().map(ReplicaId)
 }
 
-/// Names it.
-pub(super) fn name_meta_replica<M>(request: &mut Request<M>, replica: Option<ReplicaId>) {
+/// Sets the meta group replica that a request names.
+pub(super) fn set_meta_replica<M>(request: &mut Request<M>, replica: Option<ReplicaId>) {
     if let Some(ReplicaId(number)) = replica {
         request.metadata_mut().insert(META_REPLICA_KEY, number.into());
     }
@@ -64,21 +64,21 @@ pub(super) type ClusterClient = ClusterServiceClient<Signed>;
 /// How a request came here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hop {
-    /// From whoever made it.
+    /// Directly from the caller.
     First,
-    /// From a node that passed it on.
-    PassedOn,
+    /// From a node that forwarded it.
+    Forwarded,
 }
 
 impl Hop {
     pub(super) fn of(metadata: &MetadataMap) -> Self {
-        if metadata.contains_key(FORWARDED_KEY) { Self::PassedOn } else { Self::First }
+        if metadata.contains_key(FORWARDED_KEY) { Self::Forwarded } else { Self::First }
     }
 }
 
 impl Services {
-    /// A `JoinCluster` request that names a node and no data directory. A member is told the
-    /// configuration, and its emptied successor may join. Anybody else is expected from now on.
+    /// Handles a `JoinCluster` request that names a node but no data directory. For a member, it returns the configuration and approves a
+    /// replacement with an empty disk. Any other node is announced.
     pub(super) async fn announce(
         &self,
         request: v1::JoinRequest,
@@ -105,12 +105,12 @@ impl Services {
         }
         if let Some(peer) = self.meta_leader(hop)? {
             let join = |mut client: ClusterClient, request| async move { client.join_cluster(request).await };
-            return self.pass_on(peer, request, join).await;
+            return self.forward(peer, request, join).await;
         }
         if is_member {
             return self.approve_replacement(&node_id, &address).await.map(|()| joined(router));
         }
-        let _turn = self.0.settling.lock().await;
+        let _guard = self.0.membership_lock.lock().await;
         let what = format!("node {node_id} cannot be announced at {address}");
         self.command(MetaCommand::AnnounceNode { node_id, address, role }, &what).await?;
         Ok(joined(router))
@@ -124,7 +124,7 @@ impl Services {
         if let Some(peer) = self.meta_leader(hop)? {
             let leave =
                 |mut client: ClusterClient, request| async move { client.leave_cluster(request).await };
-            return self.pass_on(peer, request, leave).await;
+            return self.forward(peer, request, leave).await;
         }
         self.assign(&NodeId(request.node_id), MemberRole::Leaving, request.copies_min).await?;
         Ok(v1::LeaveResponse {})
@@ -139,15 +139,14 @@ impl Services {
         if let Some(peer) = self.meta_leader(hop)? {
             let assign =
                 |mut client: ClusterClient, request| async move { client.assign_duty(request).await };
-            return self.pass_on(peer, request, assign).await;
+            return self.forward(peer, request, assign).await;
         }
         self.assign(&NodeId(request.node_id), role, request.copies_min).await?;
         Ok(v1::AssignDutyResponse {})
     }
 
-    /// Replaces a replica with a damaged log or state: that of a partition, or the one named of the meta group. Its
-    /// log ends with that, so the others must hold everything first: a marker that is committed without it makes
-    /// sure of a majority.
+    /// Replaces a replica with a damaged log or state, of a partition or of the meta group. Its log is lost, so the other replicas must
+    /// have everything first. A marker that commits without it proves that a majority does.
     pub(super) async fn do_repair_replica(
         &self,
         request: v1::RepairReplicaRequest,
@@ -156,7 +155,7 @@ impl Services {
     ) -> Result<v1::RepairReplicaResponse, ClusterError> {
         let group = match meta_replica {
             Some(_) => GroupId::META,
-            // Between nodes, a group of a further database is named by its global id, less one.
+            // Between nodes, a group of a non-default database is named by its global id minus one.
             None if let Some(group) =
                 self.serving()?.router.handle.meta().map.partition(PartitionId(request.partition)) =>
             {
@@ -177,10 +176,10 @@ impl Services {
         }
         if let Some(peer) = self.meta_leader(hop)? {
             let repair = |mut client: ClusterClient, mut request: Request<_>| async move {
-                name_meta_replica(&mut request, meta_replica);
+                set_meta_replica(&mut request, meta_replica);
                 client.repair_replica(request).await
             };
-            return self.pass_on(peer, request, repair).await;
+            return self.forward(peer, request, repair).await;
         }
         let node = NodeId(request.node_id);
         let what = format!("the replica of {} on node {node} cannot be replaced", name_of(group));
@@ -192,23 +191,23 @@ impl Services {
         let found = living(&*self.latest_meta().await?);
         let (peer, replica) = found.ok_or_else(|| refused("there is none"))?;
         if meta_replica.is_some_and(|asked| asked != replica) {
-            // It was replaced before, and its node has not heard of it.
+            // It has been replaced already, and its node does not know yet.
             return Ok(v1::RepairReplicaResponse {});
         }
         self.check_damaged(peer, group).await.map_err(refused)?;
         self.commit_marker(group, &what).await?;
-        // Not before: the marker may take long, and others want to be members meanwhile.
-        let _turn = self.0.settling.lock().await;
+        // Lock only now: the marker may take long, and must not block joins.
+        let _guard = self.0.membership_lock.lock().await;
         if living(&*self.latest_meta().await?) != found {
             return Err(refused("it moved or was replaced just now"));
         }
-        // It may have been restarted meanwhile, and be one of those who hold the marker.
+        // Its node may have restarted meanwhile, and be part of the marker's majority.
         self.check_damaged(peer, group).await.map_err(refused)?;
         self.command(MetaCommand::ReplaceReplica { group, replica }, &what).await?;
         Ok(v1::RepairReplicaResponse {})
     }
 
-    /// Has a group commit an entry that says nothing.
+    /// Commits a no-op entry in a group.
     async fn commit_marker(&self, group: GroupId, what: &str) -> Result<(), ClusterError> {
         let own = self.of_layout(LayoutId::of(group))?;
         match PartitionId::of_group(group.local()) {
@@ -221,15 +220,15 @@ impl Services {
         }
     }
 
-    /// Whether a node says that its replica is damaged, and can hear that it gets another one.
+    /// Checks that a node reports its replica as damaged, and is able to learn of the replacement.
     async fn check_damaged(&self, peer: PeerId, group: GroupId) -> Result<(), &'static str> {
-        let told = self.status_at(peer).await.ok_or("its node does not answer")?;
-        let meta = told.meta.as_ref().ok_or("its node is starting")?;
+        let reported = self.status_at(peer).await.ok_or("its node does not answer")?;
+        let meta = reported.meta.as_ref().ok_or("its node is starting")?;
         let own = match self.of_layout(LayoutId::of(group)).map_err(|_| "its database is purged")? {
             _ if LayoutId::of(group).is_genesis() => None,
             services => Some(services.status_at(peer).await.ok_or("its node does not answer")?),
         };
-        let told = own.as_ref().unwrap_or(&told);
+        let reported = own.as_ref().unwrap_or(&reported);
         let row = match PartitionId::of_group(group.local()) {
             _ if group != GroupId::META && !meta.fault.is_empty() => {
                 return Err(
@@ -237,8 +236,8 @@ impl Services {
                             replaced, which it asks for",
                 );
             }
-            None => told.meta.as_ref(),
-            Some(partition) => told.partitions.iter().find(|row| row.partition == partition.0),
+            None => reported.meta.as_ref(),
+            Some(partition) => reported.partitions.iter().find(|row| row.partition == partition.0),
         };
         match row.map(|row| row.fault.as_str()) {
             Some(fault) if fault.contains(GroupFault::REFETCHING) => {
@@ -250,23 +249,23 @@ impl Services {
         }
     }
 
-    /// What a node says of itself, if it answers.
+    /// A node's own status, if it responds.
     async fn status_at(&self, peer: PeerId) -> Option<v1::NodeStatus> {
         let router = &self.serving().ok()?.router;
         let request = v1::StatusRequest { local: true };
-        let told = if peer == router.handle.shared.peer {
+        let reported = if peer == router.handle.shared.peer {
             self.do_status(request).await.ok()?.into_inner()
         } else {
             let mut client = router.channels.cluster(&router.routing.address(peer)?).ok()?;
             let call = |request| async move { client.status(request).await };
-            let told = timeout(NODE_TIMEOUT, net::within(NODE_TIMEOUT, request, call)).await;
-            told.ok()?.ok()?.into_inner()
+            let reported = timeout(NODE_TIMEOUT, net::within(NODE_TIMEOUT, request, call)).await;
+            reported.ok()?.ok()?.into_inner()
         };
-        told.nodes.into_iter().next()
+        reported.nodes.into_iter().next()
     }
 
     async fn assign(&self, node: &NodeId, role: MemberRole, copies_min: u32) -> Result<(), ClusterError> {
-        let _turn = self.0.settling.lock().await;
+        let _guard = self.0.membership_lock.lock().await;
         let meta = self.latest_meta().await?;
         let absent = self.serving()?.router.handle.shared.absent();
         let what = match meta.voting().find(|(peer, other)| absent.contains(peer) && other.node != *node) {
@@ -292,41 +291,40 @@ impl Services {
         self.command(command, &what).await
     }
 
-    /// Whoever leaves takes what it had for later along: that must be delivered or decided on before. A node that does not answer
-    /// cannot do either.
+    /// A leaving node takes its queued writes with it, so they must be delivered or settled first. An unreachable node can do neither, and
+    /// is not checked.
     async fn check_queue(&self, peer: PeerId, what: &str) -> Result<(), ClusterError> {
         let began = Instant::now();
         let refused =
             |why: String| Err(ClusterError::new(ErrorCode::MembersRefused, format!("{what}: {why}")));
         loop {
-            let Some(told) = self.status_at(peer).await else { return Ok(()) };
-            let is_starting = told.meta.is_none();
-            // What came after the beginning is on its way like the rest.
-            let oldest = Duration::from_millis(told.queued_for_millis);
-            if !is_starting && told.queue_fault.is_empty() && told.refused == 0 {
-                if told.queued == 0 || oldest < began.elapsed() {
+            let Some(reported) = self.status_at(peer).await else { return Ok(()) };
+            let is_starting = reported.meta.is_none();
+            // Writes that were queued after this check began are being delivered, and do not block it.
+            let oldest = Duration::from_millis(reported.queued_for_millis);
+            if !is_starting && reported.queue_fault.is_empty() && reported.refused == 0 {
+                if reported.queued == 0 || oldest < began.elapsed() {
                     return Ok(());
                 }
-            } else if told.refused > 0 {
+            } else if reported.refused > 0 {
                 return refused(format!(
                     "{} writes that it had taken were refused: decide on them with `kotoba-cluster refused`",
-                    told.refused
+                    reported.refused
                 ));
             }
             if began.elapsed() >= QUEUE_DRAIN_TIMEOUT {
-                let why = match told.queue_fault.as_str() {
-                    "" if !is_starting => format!("it has {} writes to deliver", told.queued),
+                let why = match reported.queue_fault.as_str() {
+                    "" if !is_starting => format!("it has {} writes to deliver", reported.queued),
                     "" => "it is starting, nobody knows what it has to deliver".to_owned(),
                     fault => format!("nobody knows what it has to deliver: {fault}"),
                 };
                 return refused(format!("{why}; where that may be lost, stop the node first"));
             }
-            sleep(QUEUE_LOOK).await;
+            sleep(QUEUE_POLL_INTERVAL).await;
         }
     }
 
-    /// Whoever is to give a partition away needs a majority of its voters for it, and of those that it will have, and
-    /// would wait for ever.
+    /// Moving a partition needs a majority of both its current and its future voters. Without them the move would wait for ever.
     fn check_majorities(
         &self,
         meta: &MetaState,
@@ -334,10 +332,10 @@ impl Services {
         command: &MetaCommand,
         what: &str,
     ) -> Result<(), ClusterError> {
-        let answering = self.answering()?;
+        let reachable = self.reachable()?;
         let (mut after, absent) = (meta.clone(), self.serving()?.router.handle.shared.absent());
         if !matches!(after.apply_with_absent(command.clone(), &absent), MetaOutcome::Done) {
-            // The meta group says why.
+            // The meta group will refuse the command with the reason.
             return Ok(());
         }
         let plan = self.serving()?.router.handle.shared.plan(&after, &absent);
@@ -347,12 +345,12 @@ impl Services {
             let Some(partition) = PartitionId::of_group(group.group) else { continue };
             let present: Vec<_> = group.replicas.iter().map(|place| place.peer).collect();
             let wanted = plan.voters_of(partition);
-            // Copies move first, beside the tie-breaker that is there.
+            // Data replicas move first, while the current tie-breaker stays.
             let copies = wanted.iter().filter(|peer| !peer.is_tie_breaker());
             let between =
                 copies.chain(present.iter().filter(|peer| peer.is_tie_breaker())).copied().collect();
             for (voters, tense) in [(present, "has"), (between, "would have"), (wanted, "would have")] {
-                let (answer, needed) = (count_of(&voters, &answering), voters.len() / 2 + 1);
+                let (answer, needed) = (count_of(&voters, &reachable), voters.len() / 2 + 1);
                 if answer < needed {
                     let what = format!(
                         "{what}: of the {} voters that {} {tense} answer {answer}, its members cannot \
@@ -368,7 +366,7 @@ impl Services {
     }
 
     /// This node, and those it is connected with.
-    fn answering(&self) -> Result<BTreeSet<PeerId>, ClusterError> {
+    fn reachable(&self) -> Result<BTreeSet<PeerId>, ClusterError> {
         let router = &self.serving()?.router;
         let own = router.handle.shared.peer;
         Ok(router.peers.connected().into_iter().chain([own]).insert_all())
@@ -384,7 +382,7 @@ impl Services {
         };
         let (meta, absent) = (router.handle.meta(), router.handle.shared.absent());
         let plan = router.handle.shared.plan(&meta, &absent);
-        let mut answer = Response::new(list_of(&meta, &plan, &self.answering()?, &router.peers.sightings()));
+        let mut answer = Response::new(list_of(&meta, &plan, &self.reachable()?, &router.peers.sightings()));
         answer.get_mut().partition_count = self.serving()?.transactions.current().layout().partitions;
         for member in absent.iter().filter_map(|peer| meta.members.get(peer)) {
             absence::append(answer.metadata_mut(), &member.node);
@@ -394,7 +392,7 @@ impl Services {
 
     // ------------------------------------------------------------ the meta group
 
-    /// The node that leads the meta group; `None`: this one.
+    /// The meta group's leader, or `None` if it is this node.
     pub(super) fn meta_leader(&self, hop: Hop) -> Result<Option<PeerId>, ClusterError> {
         match self.serving()?.router.routing.route(GroupId::META, 0) {
             Route::Here => Ok(None),
@@ -403,8 +401,8 @@ impl Services {
         }
     }
 
-    /// Has another node answer a request.
-    pub(super) async fn pass_on<M, A, F: Future<Output = Result<Response<A>, Status>>>(
+    /// Forwards a request to another node.
+    pub(super) async fn forward<M, A, F: Future<Output = Result<Response<A>, Status>>>(
         &self,
         peer: PeerId,
         message: M,
@@ -421,7 +419,7 @@ impl Services {
         answer.map(Response::into_inner).map_err(|status| errors::of_write(&status))
     }
 
-    /// The meta group's state, with everything that was decided before the call.
+    /// A linearizable read of the meta group's state.
     pub(super) async fn latest_meta(&self) -> Result<Arc<MetaState>, ClusterError> {
         let handle = &self.serving()?.router.handle;
         let read = handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
@@ -429,7 +427,7 @@ impl Services {
         Ok(handle.meta())
     }
 
-    /// Has the meta group, which this node leads, decide.
+    /// Proposes an entry to the meta group, which this node leads, and returns its outcome.
     pub(super) async fn decide(&self, entry: Vec<u8>) -> Result<MetaOutcome, ClusterError> {
         let handle = &self.serving()?.router.handle;
         let applied = handle.propose(GroupId::META, entry.into()).await.map_err(|error| {
@@ -447,7 +445,7 @@ impl Services {
         }
     }
 
-    /// The same where a refusal is the caller's error, which begins with `what`.
+    /// Like `decide`, but turns a refusal into an error that begins with `what`.
     async fn command(&self, command: MetaCommand, what: &str) -> Result<(), ClusterError> {
         match self.decide(command.encode()).await? {
             MetaOutcome::Member(_) | MetaOutcome::Done => Ok(()),
@@ -463,14 +461,14 @@ fn unavailable(why: impl std::fmt::Debug) -> ClusterError {
     ClusterError::new(ErrorCode::Unavailable, format!("the members cannot be told or changed now: {why:?}"))
 }
 
-fn count_of(voters: &[PeerId], answering: &BTreeSet<PeerId>) -> usize {
-    voters.iter().filter(|voter| answering.contains(voter)).count()
+fn count_of(voters: &[PeerId], reachable: &BTreeSet<PeerId>) -> usize {
+    voters.iter().filter(|voter| reachable.contains(voter)).count()
 }
 
 fn list_of(
     meta: &MetaState,
     plan: &Plan<'_>,
-    answering: &BTreeSet<PeerId>,
+    reachable: &BTreeSet<PeerId>,
     sightings: &BTreeMap<PeerId, MemberLiveness>,
 ) -> v1::ListMembersResponse {
     let outstanding = plan.outstanding();
@@ -487,7 +485,7 @@ fn list_of(
             id: member.node.0.clone(),
             address: member.address.clone(),
             role: role_to_wire(member.role).into(),
-            state: if answering.contains(&peer) { "up" } else { "unreachable" }.into(),
+            state: if reachable.contains(&peer) { "up" } else { "unreachable" }.into(),
             health: sightings.get(&peer).map_or(Health::Alive, |seen| seen.health).name().into(),
             votes: held(|group| &group.replicas),
             copies: held(|group| &group.learners),

@@ -1,4 +1,4 @@
-//! Letting nodes in: new ones, those that come back with an empty disk, and those that moved.
+//! Admits nodes: new ones, those that return with an empty disk, and those whose address has changed.
 
 use std::time::Duration;
 
@@ -28,9 +28,8 @@ use super::{
 };
 
 impl Services {
-    /// Lets a node in. One that lost its disk comes back under its old name, as a new member with new
-    /// replicas: its old replicas' votes and acknowledgements died with the disk, so it must not
-    /// pass for them. A member that moved to another address makes it known in the same way.
+    /// Admits a node. One that lost its disk returns under its old name, but as a new peer with new replicas: it has lost its votes and
+    /// acknowledgements, so it must not be mistaken for the old one. A member with a new address registers it in the same way.
     pub(crate) async fn do_join(
         &self,
         request: v1::JoinRequest,
@@ -43,24 +42,24 @@ impl Services {
         }
         let joiner = Joiner::parse(&request)?;
         joiner.check_cluster(&handle.meta())?;
-        // The answer has the users' password hashes, and a member's incarnation is no secret.
+        // The response has the users' password hashes, and a member's incarnation is not secret.
         let subject = join_subject(&request.challenge, &joiner.address);
         serving.router.peers.authenticator().verify(joiner.incarnation, &subject, &request.proof)?;
-        // Before it is passed on: an older leader would take it for an ordinary node.
+        // Check before forwarding: an older leader would admit it as an ordinary node.
         if joiner.is_tie_breaker && routing.level() < FeatureLevel::TIE_BREAKERS {
             let what = "a tie-breaker needs feature level 5, which the cluster does not have yet";
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
-        match joiner.standing(&handle.meta())? {
+        match joiner.status_in(&handle.meta())? {
             JoinStatus::Member if joiner.is_in_its_zone(&handle.meta()) => {
                 return Ok(joined(&serving.router));
             }
-            // What this node has not applied yet the meta group's leader may have.
+            // This node's state may be stale, so the meta group's leader decides.
             JoinStatus::Member | JoinStatus::Unknown | JoinStatus::Replacement(_) | JoinStatus::Moved(_) => {}
         }
         match self.meta_leader(hop)? {
             None => {
-                self.settle(&joiner).await?;
+                self.admit_joiner(&joiner).await?;
                 // The joiner's key may have been unknown until now.
                 serving.router.peers.authenticator().verify(joiner.incarnation, &subject, &request.proof)?;
                 Ok(joined(&serving.router))
@@ -68,18 +67,18 @@ impl Services {
             Some(peer) => {
                 let join =
                     |mut client: ClusterClient, request| async move { client.join_cluster(request).await };
-                self.pass_on(peer, request, join).await
+                self.forward(peer, request, join).await
             }
         }
     }
 
-    /// Does in the meta group, which this node leads, what lets a joiner in.
-    async fn settle(&self, joiner: &Joiner) -> Result<(), ClusterError> {
-        // One at a time: of two that want the same place the second finds the first in it.
-        let _turn = self.0.settling.lock().await;
+    /// Commits the change that admits a joiner, in the meta group, which this node leads.
+    async fn admit_joiner(&self, joiner: &Joiner) -> Result<(), ClusterError> {
+        // Serialize joins, so that the second of two nodes with the same name sees the first.
+        let _guard = self.0.membership_lock.lock().await;
         let meta = self.latest_meta().await?;
         let (has_keys, mut key) = (self.serving()?.router.routing.level() >= FeatureLevel::MEMBER_KEYS, None);
-        let command = match joiner.standing(&meta)? {
+        let command = match joiner.status_in(&meta)? {
             JoinStatus::Member if joiner.is_in_its_zone(&meta) => return Ok(()),
             JoinStatus::Member => {
                 let zone = joiner.zone.clone().unwrap_or_default();
@@ -94,14 +93,14 @@ impl Services {
                 );
                 return Err(ClusterError::new(ErrorCode::Unavailable, what));
             }
-            // Before its key is registered, which would let it replace a member.
+            // Check before its key is registered, which would let it replace a member.
             JoinStatus::Unknown
                 if meta.announced.get(&joiner.node).is_some_and(|it| it.address != joiner.address) =>
             {
-                return Err(joiner.is_elsewhere(&meta));
+                return Err(joiner.wrong_address_error(&meta));
             }
             JoinStatus::Unknown => {
-                key = self.check_reached(joiner).await?;
+                key = self.check_reachable(joiner).await?;
                 MetaCommand::AddNode {
                     node_id: joiner.node.clone(),
                     address: joiner.address.clone(),
@@ -121,7 +120,7 @@ impl Services {
                 self.check_gone(joiner, &meta, old).await?;
                 if has_keys {
                     self.authorize_replacement(joiner, &meta.members[&old].address)?;
-                    key = self.check_reached(joiner).await?;
+                    key = self.check_reachable(joiner).await?;
                 }
                 MetaCommand::ReplaceNode {
                     node_id: joiner.node.clone(),
@@ -130,9 +129,9 @@ impl Services {
                 }
             }
         };
-        let lets_in = matches!(command, MetaCommand::AddNode { .. } | MetaCommand::ReplaceNode { .. });
+        let adds_member = matches!(command, MetaCommand::AddNode { .. } | MetaCommand::ReplaceNode { .. });
         let needed = self.serving()?.router.routing.level();
-        if lets_in && joiner.level < needed {
+        if adds_member && joiner.level < needed {
             let what = format!(
                 "node {} at {} cannot join: {}",
                 joiner.node,
@@ -149,15 +148,15 @@ impl Services {
             MetaCommand::AddNode { node_id, address, incarnation } if joiner.is_tie_breaker => {
                 LevelCommand::AdmitTieBreaker { level, node_id, address, incarnation }.encode()
             }
-            // Members of the first level read only the command itself.
-            command if lets_in && needed > FeatureLevel::FIRST => {
+            // Members at the first level can decode only the bare command.
+            command if adds_member && needed > FeatureLevel::FIRST => {
                 LevelCommand::Admit { level, command }.encode()
             }
             command => command.encode(),
         };
         match self.decide(entry).await? {
             MetaOutcome::Member(_) | MetaOutcome::Done => Ok(()),
-            MetaOutcome::Refused(MetaRefusal::AnnouncedElsewhere) => Err(joiner.is_elsewhere(&meta)),
+            MetaOutcome::Refused(MetaRefusal::AnnouncedElsewhere) => Err(joiner.wrong_address_error(&meta)),
             MetaOutcome::Refused(refusal) => Err(joiner.refused(refusal)),
         }
     }
@@ -165,7 +164,7 @@ impl Services {
     /// An empty directory that takes a member's name is sent that member's data, so in a cluster with users it needs a credential.
     fn authorize_replacement(&self, joiner: &Joiner, old_address: &str) -> Result<(), ClusterError> {
         let (serving, Joiner { node, address, .. }) = (self.serving()?, joiner);
-        // Dialling it back checks that its certificate names the member's host.
+        // Dialling it back verifies that its certificate names the member's host.
         let is_certified = self.0.access.has_mutual_tls() && address == old_address;
         if !serving.users.exist()
             || joiner.is_authorized
@@ -181,17 +180,17 @@ impl Services {
         Err(ClusterError::new(ErrorCode::PermissionDenied, what))
     }
 
-    /// Lets the empty directory that answers under a member's name take its place, on an admin's word.
+    /// Approves, for an admin, the empty data directory at `address` as the replacement of a member.
     pub(super) async fn approve_replacement(&self, node: &NodeId, address: &str) -> Result<(), ClusterError> {
         let found = self.serving()?.router.peers.who_answers(address).await;
         let waiting = found.filter(|hello| hello.is_waiting_as(node));
         let key = waiting.and_then(|hello| Some((hello.incarnation, hello.public_key?)));
-        let _turn = self.0.settling.lock().await;
+        let _guard = self.0.membership_lock.lock().await;
         self.register_keys(key.as_slice()).await
     }
 
-    /// A new node must be where it says it is: what moves to it could not arrive elsewhere. Returns its key.
-    async fn check_reached(&self, joiner: &Joiner) -> Result<Option<PublicKey>, ClusterError> {
+    /// Checks that a new node is reachable at its advertised address, since replicas will be sent there. Returns its key.
+    async fn check_reachable(&self, joiner: &Joiner) -> Result<Option<PublicKey>, ClusterError> {
         let found = self.serving()?.router.peers.who_answers(&joiner.address).await;
         if let Some(hello) = found.filter(|hello| hello.incarnation == joiner.incarnation) {
             return Ok(hello.public_key);
@@ -203,21 +202,21 @@ impl Services {
         Err(ClusterError::new(ErrorCode::Unavailable, what))
     }
 
-    /// A name has one living node: the data directory that is to be replaced must not answer.
+    /// A name belongs to one live node, so the data directory that is being replaced must not respond.
     async fn check_gone(&self, joiner: &Joiner, meta: &MetaState, old: PeerId) -> Result<(), ClusterError> {
         let router = &self.serving()?.router;
         let member = meta.members.get(&old).ok_or_else(|| joiner.refused(MetaRefusal::UnknownNode))?;
-        let lives = old == router.handle.shared.peer
+        let is_alive = old == router.handle.shared.peer
             || router
                 .peers
                 .who_answers(&member.address)
                 .await
                 .is_some_and(|hello| hello.incarnation == member.incarnation);
-        if lives {
-            return Err(joiner.twin_at(&member.address));
+        if is_alive {
+            return Err(joiner.duplicate_error(&member.address));
         }
         if router.peers.is_connected(old) {
-            // It answers nobody, but it was not seen to end either. Its connection will break.
+            // It does not respond, but its connection is still open. Wait until that breaks.
             let what = format!(
                 "node {} at {} cannot join now: the one at {} is still connected",
                 joiner.node, joiner.address, member.address
@@ -227,11 +226,11 @@ impl Services {
         Ok(())
     }
 
-    /// A data directory has one living node: no copy of it must answer where it was.
+    /// A data directory belongs to one live node, so no copy of it may respond at the old address.
     async fn check_moved(&self, joiner: &Joiner, meta: &MetaState, peer: PeerId) -> Result<(), ClusterError> {
         let router = &self.serving()?.router;
         let member = meta.members.get(&peer).ok_or_else(|| joiner.refused(MetaRefusal::UnknownPeer))?;
-        let stays = if peer == router.handle.shared.peer {
+        let duplicate_address = if peer == router.handle.shared.peer {
             (self.address() != joiner.address).then(|| self.address().to_owned())
         } else {
             let answers = router.peers.who_answers(&member.address).await;
@@ -240,25 +239,25 @@ impl Services {
                 .filter(|hello| hello.incarnation == joiner.incarnation && hello.address != joiner.address)
                 .map(|hello| hello.address)
         };
-        stays.map_or(Ok(()), |address| Err(joiner.twin_at(&address)))
+        duplicate_address.map_or(Ok(()), |address| Err(joiner.duplicate_error(&address)))
     }
 }
 
-/// The pause between two looks at the address this node is known by.
-const ADDRESS_PAUSE: Duration = Duration::from_millis(500);
+/// The interval between checks of this node's registered address.
+const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Attempts that may fail before it is said.
-const FAILURES_QUIET: u32 = 20;
+/// The number of failed attempts after which a warning is logged.
+const FAILURES_BEFORE_WARNING: u32 = 20;
 
-/// Makes known where this node is reached, and in which zone it is: its identity is in its data directory, so it may be
-/// started elsewhere at any time, and the others have to learn of it. And hears of its own end.
-pub(crate) struct Introduction {
+/// Registers this node's address and zone with the meta group, and detects the node's removal. A node's identity is in its data directory,
+/// so it may be restarted at another address at any time.
+pub(crate) struct AddressAnnouncer {
     services: Services,
     peer: PeerId,
     request: v1::JoinRequest,
 }
 
-impl Introduction {
+impl AddressAnnouncer {
     pub(crate) fn new(
         services: &Services,
         request: v1::JoinRequest,
@@ -269,10 +268,10 @@ impl Introduction {
         Self { services: services.clone(), peer: membership.peer, request }
     }
 
-    /// Tells the meta group whenever it has another address or zone of this node. Ends only where another
-    /// node is in this one's place, or it has none any more: with that error.
-    pub(crate) async fn keep_known(&self, handle: &NodeHandle) -> ClusterError {
-        let mut told = None;
+    /// Updates the meta group whenever it has a different address or zone for this node. Returns an error, and only if the node has been
+    /// replaced or removed.
+    pub(crate) async fn keep_registered(&self, handle: &NodeHandle) -> ClusterError {
+        let mut reported = None;
         let mut failures = 0;
         loop {
             let meta = handle.meta();
@@ -282,28 +281,28 @@ impl Introduction {
             }
             let zone = meta.zones.get(self.services.node_id());
             let known = member.map(|member| (member.address.clone(), zone.cloned().unwrap_or_default()));
-            let is = Some((self.services.address(), self.request.zone()));
-            if known.as_ref().map(|(address, zone)| (address.as_str(), zone.as_str())) != is && known != told
+            let actual = Some((self.services.address(), self.request.zone()));
+            if known.as_ref().map(|(address, zone)| (address.as_str(), zone.as_str())) != actual && known != reported
             {
                 match self.services.do_join(self.request.clone(), Hop::First).await {
-                    // This node's own state follows.
-                    Ok(_) => told = known,
+                    // This node will apply the change shortly.
+                    Ok(_) => reported = known,
                     Err(error) if is_final(error.code()) => return error,
                     Err(error) => {
                         failures += 1;
-                        // The first attempts come before the streams do.
-                        if failures == FAILURES_QUIET {
+                        // The first attempts fail because the peer streams are not open yet.
+                        if failures == FAILURES_BEFORE_WARNING {
                             tracing::warn!("where this node is now is not known yet: {}", error.report());
                         }
                     }
                 }
             }
-            sleep(ADDRESS_PAUSE).await;
+            sleep(ADDRESS_CHECK_INTERVAL).await;
         }
     }
 }
 
-/// A node that asks to be let in.
+/// A node that requests to join.
 #[derive(Debug)]
 struct Joiner {
     node: NodeId,
@@ -313,7 +312,7 @@ struct Joiner {
     zone: Option<String>,
     level: FeatureLevel,
     is_tie_breaker: bool,
-    /// It has shown the cluster secret or an admin's password.
+    /// Whether it presented the cluster secret or an admin's password.
     is_authorized: bool,
 }
 
@@ -321,11 +320,11 @@ struct Joiner {
 enum JoinStatus {
     /// A member already, with this data directory and at this address.
     Member,
-    /// This member, which is known by another address.
+    /// An existing member with a new address.
     Moved(PeerId),
-    /// The name of this member with a new data directory.
+    /// An existing member's name with a new data directory.
     Replacement(PeerId),
-    /// No member's name.
+    /// No member has this name.
     Unknown,
 }
 
@@ -367,7 +366,7 @@ impl Joiner {
         })
     }
 
-    /// Whether the cluster knows where it is, or it does not say.
+    /// Whether its registered zone is up to date, or it states none.
     fn is_in_its_zone(&self, meta: &MetaState) -> bool {
         let known = meta.zones.get(&self.node).map_or("", String::as_str);
         self.zone.as_ref().is_none_or(|zone| zone == known)
@@ -384,7 +383,7 @@ impl Joiner {
         }
     }
 
-    fn standing(&self, meta: &MetaState) -> Result<JoinStatus, ClusterError> {
+    fn status_in(&self, meta: &MetaState) -> Result<JoinStatus, ClusterError> {
         match meta.member_by_incarnation(self.incarnation) {
             Some((_, member)) if member.node != self.node => {
                 Err(self.refused(MetaRefusal::OtherNodesDirectory))
@@ -401,12 +400,12 @@ impl Joiner {
         }
     }
 
-    fn twin_at(&self, address: &str) -> ClusterError {
+    fn duplicate_error(&self, address: &str) -> ClusterError {
         let what = format!("two nodes are called {}, at {address} and {}", self.node, self.address);
         ClusterError::new(ErrorCode::NodeIdMismatch, what)
     }
 
-    fn is_elsewhere(&self, meta: &MetaState) -> ClusterError {
+    fn wrong_address_error(&self, meta: &MetaState) -> ClusterError {
         let known = meta.announced.get(&self.node).map_or("another address", |known| &known.address);
         let what = format!("node {} at {} cannot join: it was announced at {known}", self.node, self.address);
         ClusterError::new(ErrorCode::JoinRefused, what)
@@ -456,12 +455,12 @@ mod tests {
     #[test]
     fn a_joiner_is_told_apart_by_its_name_and_directory() {
         let mut state = state();
-        assert!(matches!(joiner("a", 1).standing(&state), Ok(JoinStatus::Moved(PeerId(1)))));
-        assert!(matches!(joiner("a", 9).standing(&state), Ok(JoinStatus::Replacement(PeerId(1)))));
-        assert!(matches!(joiner("d", 9).standing(&state), Ok(JoinStatus::Unknown)));
+        assert!(matches!(joiner("a", 1).status_in(&state), Ok(JoinStatus::Moved(PeerId(1)))));
+        assert!(matches!(joiner("a", 9).status_in(&state), Ok(JoinStatus::Replacement(PeerId(1)))));
+        assert!(matches!(joiner("d", 9).status_in(&state), Ok(JoinStatus::Unknown)));
         let at_home = Joiner { address: "127.0.0.1:8001".into(), ..joiner("a", 1) };
-        assert!(matches!(at_home.standing(&state), Ok(JoinStatus::Member)));
-        let stolen = joiner("b", 1).standing(&state).err().map(|error| error.code());
+        assert!(matches!(at_home.status_in(&state), Ok(JoinStatus::Member)));
+        let stolen = joiner("b", 1).status_in(&state).err().map(|error| error.code());
         assert_eq!(stolen, Some(ErrorCode::NodeIdMismatch));
         let incarnation = Incarnation([9; 16]);
         state.apply(MetaCommand::ReplaceNode {
@@ -469,8 +468,8 @@ mod tests {
             address: "127.0.0.1:9000".into(),
             incarnation,
         });
-        assert!(matches!(joiner("a", 9).standing(&state), Ok(JoinStatus::Member)));
-        let old = joiner("a", 1).standing(&state).err().map(|error| error.code());
+        assert!(matches!(joiner("a", 9).status_in(&state), Ok(JoinStatus::Member)));
+        let old = joiner("a", 1).status_in(&state).err().map(|error| error.code());
         assert_eq!(old, Some(ErrorCode::Superseded));
     }
 

@@ -1,7 +1,7 @@
-//! Figures for operators: what a scrape of `/metrics` gets, in the text format of Prometheus.
+//! The `/metrics` endpoint, in the Prometheus text format.
 //!
-//! What takes time or happens is measured where it does ([`Metrics`](kotoba_node::handle::metrics::Metrics)); what simply is, like a term, is looked up when
-//! somebody asks ([`Sight`]). `docs/reference/metrics.md` names them all.
+//! Events and latencies are recorded where they occur ([`Metrics`](kotoba_node::handle::metrics::Metrics)). State, such as a term, is read
+//! at scrape time ([`NodeSnapshot`]). `docs/reference/metrics.md` lists all metrics.
 
 use std::{
     collections::BTreeMap,
@@ -35,12 +35,12 @@ use super::{
     health::{Condition, Health},
 };
 
-/// What every name begins with.
+/// The prefix of all metric names.
 const PREFIX: &str = "kotoba";
 
-/// What is true at the moment of a scrape.
+/// The node's state at the time of a scrape.
 #[derive(Debug)]
-struct Sight {
+struct NodeSnapshot {
     own: PeerId,
     meta: Arc<MetaState>,
     absent: usize,
@@ -64,7 +64,7 @@ struct Sight {
     dropped_lines: u64,
 }
 
-impl Sight {
+impl NodeSnapshot {
     async fn of(
         Serving { router, queue, node_usage, databases, logs, .. }: &Serving,
     ) -> Result<Self, ClusterError> {
@@ -110,14 +110,14 @@ impl Sight {
         self.meta.members.get(&peer).map_or_else(|| peer.0.to_string(), |member| member.node.0.clone())
     }
 
-    /// They are summed up, because a scrape needs no password and a cluster may have thousands.
-    fn encode_other_databases(&self, figures: &mut Figures<'_>) -> fmt::Result {
-        figures.gauge(
+    /// Other databases are aggregated, because a scrape needs no password and a cluster may have thousands.
+    fn encode_other_databases(&self, writer: &mut MetricWriter<'_>) -> fmt::Result {
+        writer.gauge(
             "database_replicas_faulted",
             "Replicas of databases other than neo4j that are out of service",
             self.other_groups.iter().filter(|group| group.fault.is_some()).count(),
         )?;
-        figures.gauge(
+        writer.gauge(
             "database_replicas_leaderless",
             "Sound replicas of databases other than neo4j that know no leader",
             self.other_groups.iter().filter(|group| is_leaderless(group)).count(),
@@ -127,7 +127,7 @@ impl Sight {
         for (peer, lag) in self.other_groups.iter().flat_map(|group| &group.follower_lags) {
             lags.entry(*peer).and_modify(|largest| *largest = (*lag).max(*largest));
         }
-        figures.family(
+        writer.family(
             MetricType::Gauge,
             "database_follower_lag_entries",
             "The most entries that a follower lacks in a group of those databases that this node leads",
@@ -135,7 +135,7 @@ impl Sight {
         )
     }
 
-    /// A figure of each group that this node has a replica of.
+    /// One labelled value for each group that this node has a replica of.
     fn groups(&self, value: impl Fn(&GroupStatus) -> u64) -> impl Iterator<Item = (Vec<Pair>, u64)> {
         self.groups.iter().map(move |group| (vec![("group", label_of(group.group))], value(group)))
     }
@@ -148,12 +148,12 @@ async fn other_groups(handle: &NodeHandle) -> Vec<GroupStatus> {
         let has_control = !layout.database.is_default() && directory.get(layout.database)?.layout == id;
         Some((handle.of_layout(id)?, has_control))
     });
-    let asking = layouts.map(|(handle, has_control)| async move {
+    let requests = layouts.map(|(handle, has_control)| async move {
         let mut groups = handle.status().await.unwrap_or_default();
         groups.retain(|group| has_control || group.group != GroupId::META);
         groups
     });
-    join_all(Vec::from_iter(asking)).await.into_iter().flatten().collect()
+    join_all(Vec::from_iter(requests)).await.into_iter().flatten().collect()
 }
 
 fn is_erasure_pending(databases: &Arc<Databases>) -> Result<bool, ClusterError> {
@@ -176,10 +176,10 @@ fn label_of(group: GroupId) -> String {
     PartitionId::of_group(group).map_or_else(|| "meta".to_owned(), |partition| partition.0.to_string())
 }
 
-/// Writes single figures and families of them.
-struct Figures<'a>(DescriptorEncoder<'a>);
+/// Writes single metrics and metric families.
+struct MetricWriter<'a>(DescriptorEncoder<'a>);
 
-impl Figures<'_> {
+impl MetricWriter<'_> {
     fn archive(&mut self, status: Option<&ArchiveStatus>) -> fmt::Result {
         let none = ArchiveStatus::default();
         let ArchiveStatus {
@@ -251,27 +251,27 @@ impl Figures<'_> {
     }
 }
 
-impl Collector for Sight {
+impl Collector for NodeSnapshot {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         use MetricType::{Counter, Gauge};
-        let mut figures = Figures(encoder);
+        let mut writer = MetricWriter(encoder);
         let members = self.meta.active().count();
-        figures.gauge("cluster_nodes", "Members of the cluster", members)?;
-        figures.gauge("cluster_nodes_total", "The earlier name of kotoba_cluster_nodes", members)?;
-        figures.gauge("cluster_nodes_absent", "Members that are marked absent", self.absent)?;
+        writer.gauge("cluster_nodes", "Members of the cluster", members)?;
+        writer.gauge("cluster_nodes_total", "The earlier name of kotoba_cluster_nodes", members)?;
+        writer.gauge("cluster_nodes_absent", "Members that are marked absent", self.absent)?;
         let active = "Members that this node has a connection to, itself included";
-        figures.gauge("cluster_nodes_active", active, self.connected.len() + 1)?;
+        writer.gauge("cluster_nodes_active", active, self.connected.len() + 1)?;
 
         let leads = |group: &GroupStatus| u64::from(group.role == RoleKind::Leader);
-        figures.family(Gauge, "raft_leader", "1 where this node leads the group", self.groups(leads))?;
+        writer.family(Gauge, "raft_leader", "1 where this node leads the group", self.groups(leads))?;
         let term = self.groups(|group| group.term.0);
-        figures.family(Gauge, "raft_term", "The group's term", term)?;
+        writer.family(Gauge, "raft_term", "The group's term", term)?;
         let commit = self.groups(|group| group.commit.0);
-        figures.family(Gauge, "raft_commit_index", "The last entry known to be committed", commit)?;
+        writer.family(Gauge, "raft_commit_index", "The last entry known to be committed", commit)?;
         let applied = self.groups(|group| group.applied.0);
-        figures.family(Gauge, "raft_applied_index", "The last entry in the state here", applied)?;
+        writer.family(Gauge, "raft_applied_index", "The last entry in the state here", applied)?;
         let elections = self.groups(|group| group.elections);
-        figures.family(
+        writer.family(
             Counter,
             "raft_elections",
             "Elections that this node began, pre-votes included",
@@ -282,140 +282,140 @@ impl Collector for Sight {
             group.follower_lags.iter().map(move |&(peer, lag)| (labels(peer), lag))
         });
         let lag = "Where this node leads: entries that a follower is not known to have";
-        figures.family(Gauge, "raft_follower_lag_entries", lag, lags)?;
+        writer.family(Gauge, "raft_follower_lag_entries", lag, lags)?;
 
         let partitions = self.groups.iter().filter(|group| group.group != GroupId::META);
-        figures.gauge(
+        writer.gauge(
             "partition_replicas",
             "Partitions that this node has a replica of",
             partitions.count(),
         )?;
         let faulted = self.groups.iter().filter(|group| group.fault.is_some());
-        figures.gauge("partition_faulted", "Replicas here that are out of service", faulted.count())?;
+        writer.gauge("partition_faulted", "Replicas here that are out of service", faulted.count())?;
         let leaderless = self.groups.iter().filter(|group| is_leaderless(group));
-        figures.gauge(
+        writer.gauge(
             "partition_leaderless",
             "Sound replicas here that know no leader",
             leaderless.count(),
         )?;
-        figures.gauge("partition_map_epoch", "The version of the partition map", self.meta.map.epoch)?;
+        writer.gauge("partition_map_epoch", "The version of the partition map", self.meta.map.epoch)?;
 
         let others = self.meta.active().map(|(peer, _)| peer).filter(|&peer| peer != self.own);
         let connected =
             others.map(|peer| (vec![("node", self.node(peer))], u64::from(self.connected.contains(&peer))));
-        figures.family(Gauge, "peer_connected", "1 while there is a stream to the node", connected)?;
+        writer.family(Gauge, "peer_connected", "1 while there is a stream to the node", connected)?;
         let sick = self
             .health
             .sick
             .iter()
             .map(|(&peer, cause)| (vec![("node", self.node(peer)), ("cause", cause.name().into())], 1));
-        figures.family(Gauge, "node_sick", "1 for each member that leaders and clients avoid", sick)?;
+        writer.family(Gauge, "node_sick", "1 for each member that leaders and clients avoid", sick)?;
         let relayed = self.health.relayed.iter().map(|(&[a, b], relay)| {
             let ends = [("node", a), ("peer", b), ("relay", relay.via)]
                 .map(|(label, peer)| (label, self.node(peer)));
             (ends.into_iter().chain([("cause", relay.fault.name().into())]).collect(), 1)
         });
-        figures.family(
+        writer.family(
             Gauge,
             "link_broken",
             "1 for each link whose traffic goes through a third node",
             relayed,
         )?;
         let dropped = "Messages that found no connection or no room; what still matters is repeated";
-        figures.counter("peer_messages_dropped", dropped, self.peers.messages_dropped)?;
+        writer.counter("peer_messages_dropped", dropped, self.peers.messages_dropped)?;
         let received = "Messages from replicas on other nodes, heartbeats included";
-        figures.counter("peer_messages_received", received, self.peers.messages_received)?;
+        writer.counter("peer_messages_received", received, self.peers.messages_received)?;
         let frames = "Frames from other nodes; each has all that was ready to be sent";
-        figures.counter("peer_frames_received", frames, self.peers.frames_received)?;
+        writer.counter("peer_frames_received", frames, self.peers.frames_received)?;
 
-        figures.counter("wal_written_bytes", "Bytes written to the log", self.log_bytes)?;
-        figures.gauge("wal_segments", "Files that the log consists of", self.log_segments)?;
+        writer.counter("wal_written_bytes", "Bytes written to the log", self.log_bytes)?;
+        writer.gauge("wal_segments", "Files that the log consists of", self.log_segments)?;
         let history = |figure: fn(Usage) -> u64| self.history.map(|usage| (Vec::new(), figure(usage)));
-        figures.family(
+        writer.family(
             Gauge,
             "history_versions",
             "Superseded versions in this node's replicas",
             history(|usage| usage.versions),
         )?;
-        figures.family(
+        writer.family(
             Gauge,
             "history_bytes",
             "Rows of history there, before compression",
             history(|usage| usage.bytes),
         )?;
-        figures.gauge(
+        writer.gauge(
             "erasure_pending",
             "1 while this node's files may hold erased data",
             self.is_erasure_pending,
         )?;
         let StoreFigures { buffered_bytes, waits, flushes, merges, disk_bytes, .. } = self.store;
-        figures.gauge("store_buffer_bytes", "Bytes of the graph that are in memory only", buffered_bytes)?;
-        figures.gauge("store_disk_bytes", "Bytes of the graph store's tables", disk_bytes)?;
-        figures.counter("store_waits", "Batches that waited for room in the graph store's memory", waits)?;
-        figures.counter("store_flushes", "Times that the graph store wrote its memory to tables", flushes)?;
-        figures.counter("store_merges", "Times that the graph store merged tables", merges)?;
+        writer.gauge("store_buffer_bytes", "Bytes of the graph that are in memory only", buffered_bytes)?;
+        writer.gauge("store_disk_bytes", "Bytes of the graph store's tables", disk_bytes)?;
+        writer.counter("store_waits", "Batches that waited for room in the graph store's memory", waits)?;
+        writer.counter("store_flushes", "Times that the graph store wrote its memory to tables", flushes)?;
+        writer.counter("store_merges", "Times that the graph store merged tables", merges)?;
         let full = "1 while there is no room on the disk, and nothing is written";
-        figures.gauge("disk_full", full, u64::from(self.disk_full))?;
-        figures.gauge("databases", "Databases that are not dropped", self.databases)?;
-        self.encode_other_databases(&mut figures)?;
-        figures.gauge(
+        writer.gauge("disk_full", full, u64::from(self.disk_full))?;
+        writer.gauge("databases", "Databases that are not dropped", self.databases)?;
+        self.encode_other_databases(&mut writer)?;
+        writer.gauge(
             "constraints_violated",
             "Databases led here whose restored data violates a constraint",
             self.violated_constraints,
         )?;
-        figures.archive(self.archive.as_ref())?;
-        figures.gauge(
+        writer.archive(self.archive.as_ref())?;
+        writer.gauge(
             "node_warming",
             "1 while the node rebuilds its projections after a restart",
             self.is_warming_up,
         )?;
-        figures.counter(
+        writer.counter(
             "log_lines_dropped",
             "Lines that the audit log or the slow-statement log has lost",
             self.dropped_lines,
         )?;
         let (waiting, refused) = self.queued;
-        figures.gauge("queue_waiting", "Writes taken and not yet delivered to their partitions", waiting)?;
-        figures.gauge("queue_refused", "Writes that a partition refused and nobody has decided on", refused)
+        writer.gauge("queue_waiting", "Writes taken and not yet delivered to their partitions", waiting)?;
+        writer.gauge("queue_refused", "Writes that a partition refused and nobody has decided on", refused)
     }
 }
 
-/// The program, and what it uses of its machine.
+/// Build information and the process's resource usage.
 #[derive(Debug)]
-struct Program {
+struct ProcessMetrics {
     node: String,
     level: FeatureLevel,
     is_ready: bool,
     /// The certificates in use, and when each expires.
     expiries: Vec<(&'static str, u64)>,
-    /// Names, help, and values where the system tells them.
+    /// Name, help text, and the value if the OS reports it.
     resources: [(&'static str, &'static str, Option<u64>); 4],
 }
 
-impl Collector for Program {
+impl Collector for ProcessMetrics {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut figures = Figures(encoder);
+        let mut writer = MetricWriter(encoder);
         let build = vec![("version", env!("CARGO_PKG_VERSION").to_owned()), ("node", self.node.clone())];
-        figures.family(
+        writer.family(
             MetricType::Gauge,
             "build_info",
             "The program's version, and the node's id",
             [(build, 1)],
         )?;
-        figures.gauge("cluster_feature_level", "The cluster's feature level", self.level.number())?;
-        figures.gauge("node_ready", "1 while /readyz says so", u64::from(self.is_ready))?;
+        writer.gauge("cluster_feature_level", "The cluster's feature level", self.level.number())?;
+        writer.gauge("node_ready", "1 while /readyz says so", u64::from(self.is_ready))?;
         let expiries = self.expiries.iter().map(|&(name, at)| (vec![("certificate", name.to_owned())], at));
         let help = "When a certificate in use expires, in seconds since 1970";
-        figures.family(MetricType::Gauge, "tls_certificate_expiry_timestamp_seconds", help, expiries)?;
+        writer.family(MetricType::Gauge, "tls_certificate_expiry_timestamp_seconds", help, expiries)?;
         for (name, help, value) in self.resources {
-            figures.family(MetricType::Gauge, name, help, value.map(|value| (Vec::new(), value)))?;
+            writer.family(MetricType::Gauge, name, help, value.map(|value| (Vec::new(), value)))?;
         }
         Ok(())
     }
 }
 
 impl Services {
-    /// What a scrape gets.
+    /// Renders the response to a scrape.
     pub(super) async fn metrics(&self, health: &Health, data_dir: &Path) -> Result<String, ClusterError> {
         let current = self.current();
         let (serving, data_dir) = (current.serving()?, data_dir.to_owned());
@@ -440,8 +440,8 @@ impl Services {
                 ConstCounter::new(time.as_secs_f64()),
             );
         }
-        registry.register_collector(Box::new(Sight::of(serving).await?));
-        registry.register_collector(Box::new(Program {
+        registry.register_collector(Box::new(NodeSnapshot::of(serving).await?));
+        registry.register_collector(Box::new(ProcessMetrics {
             node: self.node_id().0.clone(),
             level: serving.router.routing.level(),
             is_ready: health.condition() == Condition::Ready,

@@ -1,8 +1,7 @@
-//! The gRPC services of a node: what clients call, and what other nodes ask when they read.
+//! A node's gRPC services, for clients and for other nodes' reads.
 //!
-//! [`Services`] exists before the node has a cluster: until `Services::open` it answers a status
-//! that says what it waits for, and everything else with `UNAVAILABLE`. One file per subject holds
-//! what the calls do; here is only which call is which.
+//! [`Services`] exists before the node has a cluster. Until `Services::open`, `Status` reports what the node is waiting for, and other
+//! calls get `UNAVAILABLE`. This file only dispatches calls; each subject has its own module.
 
 mod absence;
 mod access;
@@ -84,9 +83,9 @@ use self::{
     slow::SlowStatements,
 };
 
-/// The answers of a gRPC stream. Methods name this type directly: for each `Self::…Stream` in a signature, rustc would spend
-/// seconds proving again that `Self` is `Send`.
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+/// A gRPC response stream. Methods name this type directly: for each `Self::…Stream` in a signature, rustc would spend seconds proving
+/// again that `Self` is `Send`.
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// What a node's services need for one database, once it is in a cluster.
 #[derive(Debug)]
@@ -98,12 +97,12 @@ pub struct Serving {
     pub(crate) queue: Queue,
     pub databases: Arc<Databases>,
     pub(crate) transactions: Arc<TransactionManager>,
-    /// Of writes that come without one.
+    /// The client session for writes that come without one.
     pub(crate) own_session: Arc<OwnSession>,
     users: Arc<Users>,
     slow: Arc<SlowStatements>,
     logs: Logs,
-    /// The history of this database, and of all databases.
+    /// The history usage of this database, and of all databases.
     usage: Arc<history::usage::UsageMeter>,
     node_usage: Arc<history::usage::UsageMeter>,
     began: Instant,
@@ -139,11 +138,11 @@ impl Serving {
     }
 }
 
-/// A node's gRPC services. Clones are the same services.
+/// A node's gRPC services. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Services(
     Arc<Inner>,
-    /// The layout that they serve, unless it is that of the genesis.
+    /// The layout that they serve, unless it is the genesis layout.
     Option<Arc<Serving>>,
 );
 
@@ -156,10 +155,10 @@ struct Inner {
     others: Mutex<BTreeMap<LayoutId, Arc<Serving>>>,
     waiting_for: Mutex<Vec<String>>,
     opened: Notify,
-    /// Held while the meta group decides on one that wants to be a member.
-    settling: tokio::sync::Mutex<()>,
+    /// Serializes membership changes on the meta group's leader.
+    membership_lock: tokio::sync::Mutex<()>,
     /// Why damaged replicas here are not replaced yet.
-    unhealed: Mutex<BTreeMap<GroupId, String>>,
+    repair_blockers: Mutex<BTreeMap<GroupId, String>>,
 }
 
 impl Services {
@@ -174,15 +173,15 @@ impl Services {
                 serving: OnceLock::new(),
                 waiting_for,
                 opened: Notify::new(),
-                settling: tokio::sync::Mutex::default(),
-                unhealed: Mutex::default(),
+                membership_lock: tokio::sync::Mutex::default(),
+                repair_blockers: Mutex::default(),
                 others: Mutex::default(),
             }),
             None,
         )
     }
 
-    /// Says what the node waits for before it has a cluster, for people.
+    /// Sets the readable reasons why the node has no cluster yet.
     pub(crate) fn wait_for(&self, what: Vec<String>) {
         *self.0.waiting_for.lock().expect("no holder of this lock panics") = what;
     }
@@ -200,7 +199,7 @@ impl Services {
         loop {
             let opened = self.0.opened.notified();
             tokio::pin!(opened);
-            // Listening before looking: an opening in between is not missed.
+            // Register before checking, so that no notification is lost.
             opened.as_mut().enable();
             if let Ok(serving) = self.serving() {
                 return serving;
@@ -209,7 +208,7 @@ impl Services {
         }
     }
 
-    /// What the calls work with.
+    /// The state that calls need.
     ///
     /// # Errors
     /// While the node has no cluster.
@@ -249,7 +248,7 @@ impl Services {
     /// Adds these services and reflection to a node's routes.
     ///
     /// # Errors
-    /// Where the descriptors of reflection cannot be read, which is a mistake of the build.
+    /// If the reflection descriptors cannot be decoded, which is a build error.
     pub(crate) fn add_to(&self, routes: &mut tonic::service::RoutesBuilder) -> Result<(), ClusterError> {
         let reflection = || {
             tonic_reflection::server::Builder::configure()
@@ -271,7 +270,7 @@ impl Services {
                     .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
             )
             .add_service(reflection().build_v1().map_err(broken)?)
-            // What older clients ask for; it answers the same.
+            // Older clients use this version of the same service.
             .add_service(reflection().build_v1alpha().map_err(broken)?)
             .add_service(
                 v1::cluster_service_server::ClusterServiceServer::new(self.clone())
@@ -288,14 +287,14 @@ impl Services {
     }
 }
 
-/// The status of a call from the result of what it does.
+/// Converts a handler's result to a gRPC response.
 fn answer<T>(result: Result<T, ClusterError>) -> Result<Response<T>, Status> {
     result.map(Response::new).map_err(|error| refused(&error))
 }
 
 #[tonic::async_trait]
 impl ClusterService for Services {
-    type ExecuteStreamStream = Answers<v1::ClientResponse>;
+    type ExecuteStreamStream = ResponseStream<v1::ClientResponse>;
 
     async fn execute_operation(
         &self,
@@ -316,12 +315,12 @@ impl ClusterService for Services {
     async fn execute_stream(
         &self,
         request: Request<Streaming<v1::ClientRequest>>,
-    ) -> Result<Response<Answers<v1::ClientResponse>>, Status> {
+    ) -> Result<Response<ResponseStream<v1::ClientResponse>>, Status> {
         let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(
             services
                 .do_execute_stream(request, permit.login.name())
-                .map(|answers| services.while_permitted(permit, answers)),
+                .map(|responses| services.while_permitted(permit, responses)),
         )
     }
 
@@ -335,17 +334,17 @@ impl ClusterService for Services {
         )
     }
 
-    type GetEntityStreamStream = Answers<v1::GetEntityResponse>;
+    type GetEntityStreamStream = ResponseStream<v1::GetEntityResponse>;
 
     async fn get_entity_stream(
         &self,
         request: Request<Streaming<v1::GetEntityRequest>>,
-    ) -> Result<Response<Answers<v1::GetEntityResponse>>, Status> {
+    ) -> Result<Response<ResponseStream<v1::GetEntityResponse>>, Status> {
         let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(
             services
                 .do_get_entity_stream(request.into_inner())
-                .map(|answers| services.while_current(permit, answers)),
+                .map(|responses| services.while_current(permit, responses)),
         )
     }
 
@@ -496,12 +495,12 @@ impl ClusterService for Services {
         answer(self.of(&request).do_verify_digest(request.into_inner()).await)
     }
 
-    type BackupPartitionStream = Answers<v1::BackupPart>;
+    type BackupPartitionStream = ResponseStream<v1::BackupPart>;
 
     async fn backup_partition(
         &self,
         request: Request<v1::BackupPartitionRequest>,
-    ) -> Result<Response<Answers<v1::BackupPart>>, Status> {
+    ) -> Result<Response<ResponseStream<v1::BackupPart>>, Status> {
         let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(services.do_backup_partition(request).await.map(|parts| services.while_current(permit, parts)))
     }
@@ -533,12 +532,12 @@ impl ReadService for Services {
 
 #[tonic::async_trait]
 impl TransactionService for Services {
-    type TransactStream = Answers<v1::TransactResponse>;
+    type TransactStream = ResponseStream<v1::TransactResponse>;
 
     async fn transact(
         &self,
         _: Request<Streaming<v1::TransactRequest>>,
-    ) -> Result<Response<Answers<v1::TransactResponse>>, Status> {
+    ) -> Result<Response<ResponseStream<v1::TransactResponse>>, Status> {
         unreachable!("`TransactionRoutes` serves this call")
     }
 

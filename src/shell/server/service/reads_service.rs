@@ -1,4 +1,4 @@
-//! The calls that read, for clients and for other nodes.
+//! Read RPCs, for clients and for other nodes.
 
 use std::time::Duration;
 
@@ -36,9 +36,9 @@ use kotoba_runtime::tasks::JoinSet;
 use prost::Message;
 use tonic::Streaming;
 
-use super::{Answers, Services};
+use super::{ResponseStream, Services};
 
-/// How long a query may look for more before it answers with what it has.
+/// How long a query may scan before it returns a partial result.
 const SEARCH_MAX: Duration = Duration::from_secs(1);
 
 impl Services {
@@ -46,11 +46,11 @@ impl Services {
         &self,
         request: v1::GetEntityRequest,
     ) -> Result<v1::GetEntityResponse, ClusterError> {
-        let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
-        let found = self.serving()?.reads.entity(cid, wanted.context()).await?;
-        let staleness = wanted.staleness_to_wire();
+        let (cid, read) = (convert::cid(&request.cid)?, self.read_request(request.options)?);
+        let found = self.serving()?.reads.entity(cid, read.context()).await?;
+        let staleness = read.staleness_to_wire();
         let Some(found) = found else {
-            let (partition, index) = wanted.missing_from().unwrap_or((PartitionId(0), Index::ZERO));
+            let (partition, index) = read.missing_from().unwrap_or((PartitionId(0), Index::ZERO));
             return Ok(v1::GetEntityResponse {
                 partition: partition.0,
                 log_index: index.0,
@@ -69,16 +69,16 @@ impl Services {
         })
     }
 
-    /// Reads many at a time. What is wrong with one of them is in its answer: the others go on.
+    /// Serves many reads concurrently. An error is returned in that read's response, and does not end the stream.
     pub(super) fn do_get_entity_stream(
         &self,
         requests: Streaming<v1::GetEntityRequest>,
-    ) -> Result<Answers<v1::GetEntityResponse>, ClusterError> {
+    ) -> Result<ResponseStream<v1::GetEntityResponse>, ClusterError> {
         let commands = self.serving()?.router.handle.commands.clone();
         let services = self.clone();
         // A client that keeps its stream open does not keep the node from stopping.
         let requests = requests.take_until(async move { commands.closed().await });
-        let answers = requests.map(move |request| {
+        let responses = requests.map(move |request| {
             let services = services.clone();
             async move {
                 let request = request.map_err(|status| errors::of_transport(&status).unwrap_or(status))?;
@@ -96,20 +96,20 @@ impl Services {
                 Ok(v1::GetEntityResponse { id, ..answer })
             }
         });
-        Ok(Box::pin(answers.buffer_unordered(STREAM_READS_MAX)))
+        Ok(Box::pin(responses.buffer_unordered(STREAM_READS_MAX)))
     }
 
     pub(super) async fn do_get_block(
         &self,
         request: v1::GetBlockRequest,
     ) -> Result<v1::GetBlockResponse, ClusterError> {
-        let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
+        let (cid, read) = (convert::cid(&request.cid)?, self.read_request(request.options)?);
         let truncated = if request.outline { IfTruncated::Outline } else { IfTruncated::Nothing };
-        let found = self.serving()?.reads.block(cid, truncated, wanted.context()).await?;
+        let found = self.serving()?.reads.block(cid, truncated, read.context()).await?;
         Ok(v1::GetBlockResponse {
             found: found.is_some(),
             block: found.map(|found| found.value).unwrap_or_default(),
-            staleness: wanted.staleness_to_wire(),
+            staleness: read.staleness_to_wire(),
         })
     }
 
@@ -117,9 +117,9 @@ impl Services {
         &self,
         request: v1::HistoryRequest,
     ) -> Result<v1::HistoryResponse, ClusterError> {
-        let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
-        let found = self.serving()?.reads.history(cid, request.skip, wanted.context()).await?;
-        let staleness = wanted.staleness_to_wire();
+        let (cid, read) = (convert::cid(&request.cid)?, self.read_request(request.options)?);
+        let found = self.serving()?.reads.history(cid, request.skip, read.context()).await?;
+        let staleness = read.staleness_to_wire();
         let Some(found) = found else {
             return Ok(v1::HistoryResponse { staleness, ..v1::HistoryResponse::default() });
         };
@@ -134,19 +134,19 @@ impl Services {
         request: v1::NeighborsRequest,
     ) -> Result<v1::NeighborsResponse, ClusterError> {
         let direction = direction_from_wire(request.direction)?;
-        let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
+        let (cid, read) = (convert::cid(&request.cid)?, self.read_request(request.options)?);
         let label = (!request.label.is_empty()).then_some(request.label.as_str());
         let limit = match request.limit as usize {
             0 => ANSWER_NEIGHBORS_MAX,
             limit => limit.min(ANSWER_NEIGHBORS_MAX),
         };
         let from = NeighborCursor::from_bytes(&request.resume)?;
-        let question = NeighborQuery { node: cid, direction, label };
-        let page = self.serving()?.reads.neighbors_page(question, from, limit, wanted.context()).await?;
+        let neighbor_query = NeighborQuery { node: cid, direction, label };
+        let page = self.serving()?.reads.neighbors_page(neighbor_query, from, limit, read.context()).await?;
         Ok(v1::NeighborsResponse {
             neighbors: page.neighbors.into_iter().map(neighbor_to_wire).collect(),
             resume: page.resume.as_ref().map(NeighborCursor::to_bytes).unwrap_or_default(),
-            staleness: wanted.staleness_to_wire(),
+            staleness: read.staleness_to_wire(),
         })
     }
 
@@ -155,12 +155,12 @@ impl Services {
         request: v1::QueryRequest,
     ) -> Result<v1::QueryResponse, ClusterError> {
         let query = request.query.ok_or_else(|| errors::malformed("the query is empty"))?;
-        let (query, wanted) = (query_from_wire(query)?, self.wanted(request.options)?);
+        let (query, read) = (query_from_wire(query)?, self.read_request(request.options)?);
         let (resume, limit) = (request.resume, request.limit as usize);
-        let context = wanted.context();
-        // Whoever asks does not wait for ever. What is asked of another node takes a part of that.
-        let patience = Some(if context.forwarded { SEARCH_MAX / 2 } else { SEARCH_MAX });
-        let result = self.serving()?.reads.query(&query, &resume, limit, patience, context).await?;
+        let context = read.context();
+        // The caller has a deadline, so a forwarded query gets only part of the time.
+        let time_limit = Some(if context.forwarded { SEARCH_MAX / 2 } else { SEARCH_MAX });
+        let result = self.serving()?.reads.query(&query, &resume, limit, time_limit, context).await?;
         let neighbors = result.neighbors.into_iter().map(neighbor_to_wire);
         let (neighbors, cut) = fill(neighbors, ANSWER_NEIGHBORS_MAX, Message::encoded_len);
         Ok(v1::QueryResponse {
@@ -168,12 +168,12 @@ impl Services {
             neighbors,
             cut: cut || result.cut,
             resume: result.resume,
-            staleness: wanted.staleness_to_wire(),
+            staleness: read.staleness_to_wire(),
         })
     }
 
     pub(super) async fn do_scan(&self, request: v1::ScanRequest) -> Result<v1::ScanResponse, ClusterError> {
-        let wanted = self.wanted(request.options.clone())?;
+        let read = self.read_request(request.options.clone())?;
         let serving = self.serving()?;
         let partition = serving.router.checked_partition(request.partition)?;
         let kind = match request.kind.as_str() {
@@ -186,15 +186,15 @@ impl Services {
             let kind = kind.filter(|_| request.keys.is_empty());
             let kind =
                 kind.ok_or_else(|| errors::malformed("a scan of a snapshot takes a kind, and no keys"))?;
-            return Box::pin(serving.scan_snapshot(partition, kind, request, wanted.context())).await;
+            return Box::pin(serving.scan_snapshot(partition, kind, request, read.context())).await;
         }
         let limit = request.limit as usize;
-        let which = match kind {
+        let filter = match kind {
             _ if !request.keys.is_empty() => local::ScanFilter::Keys(request.keys.into_iter().insert_all()),
             Some(kind) => local::ScanFilter::Kind(kind),
             None => local::ScanFilter::All,
         };
-        let page = serving.reads.page(partition, which, request.resume, limit, wanted.context()).await?;
+        let page = serving.reads.page(partition, filter, request.resume, limit, read.context()).await?;
         Ok(v1::ScanResponse {
             entities: page.entities.into_iter().map(entity_to_wire).collect(),
             marks: page
@@ -204,7 +204,7 @@ impl Services {
                 .collect(),
             done: page.resume.is_none(),
             resume: page.resume.unwrap_or_default(),
-            staleness: wanted.staleness_to_wire(),
+            staleness: read.staleness_to_wire(),
             snapshot: 0,
         })
     }
@@ -219,13 +219,13 @@ impl Services {
         }
         let router = &self.serving()?.router;
         let mut rounds = JoinSet::new();
-        for (place, &group) in request.groups.iter().enumerate() {
+        for (position, &group) in request.groups.iter().enumerate() {
             let handle = router.handle.clone();
             let leads = router.routing.leads(GroupId(group));
             rounds.spawn(async move {
                 let read = handle.read(GroupId(group), ReadMode::Index, ReadUntil::Applied);
                 let index = if leads { read.await.ok() } else { None };
-                (place, index)
+                (position, index)
             });
         }
         let mut confirmations: Vec<_> = request
@@ -234,13 +234,13 @@ impl Services {
             .map(|&group| v1::Confirmation { group, ..v1::Confirmation::default() })
             .collect();
         while let Some(round) = rounds.join_next().await {
-            let (place, index) =
+            let (position, index) =
                 round.map_err(|panicked| ClusterError::new(ErrorCode::Internal, panicked.to_string()))?;
             match index {
-                Some(index) => confirmations[place].index = index.0,
+                Some(index) => confirmations[position].index = index.0,
                 None => {
-                    let group = GroupId(confirmations[place].group);
-                    confirmations[place].leader_address = router.routing.leader_address(group);
+                    let group = GroupId(confirmations[position].group);
+                    confirmations[position].leader_address = router.routing.leader_address(group);
                 }
             }
         }
@@ -257,27 +257,27 @@ impl Services {
         }
         let serving = self.serving()?;
         let partition = serving.router.checked_partition(request.partition)?;
-        let wanted = self.wanted(request.options)?;
-        let context = ReadContext { forwarded: true, ..wanted.context() };
+        let read = self.read_request(request.options)?;
+        let context = ReadContext { forwarded: true, ..read.context() };
         let cids = request.cids.iter().map(|text| convert::cid(text)).collect::<Result<Vec<_>, _>>()?;
         let mut generations = serving.reads.generations(partition, &cids, context).await?;
         if !request.numbers.is_empty() {
-            // The replica is here, and fresh by now.
+            // The replica is local, and has caught up by now.
             let targets: Vec<_> = cids.into_iter().zip(request.numbers).collect();
             generations = serving.router.reads.target_lives(partition, &targets)?;
         }
         let clock = serving.router.reads.clock(partition)?.0;
-        Ok(v1::LookupResponse { generations, staleness: wanted.staleness_to_wire(), clock })
+        Ok(v1::LookupResponse { generations, staleness: read.staleness_to_wire(), clock })
     }
 
-    /// What a request says about how it is to be read.
-    fn wanted(&self, options: Option<v1::ReadOptions>) -> Result<ReadRequest, ClusterError> {
+    /// Decodes a request's read options.
+    fn read_request(&self, options: Option<v1::ReadOptions>) -> Result<ReadRequest, ClusterError> {
         let router = &self.serving()?.router;
         ReadRequest::of_wire(options, router)
     }
 }
 
-/// As many items as one answer holds, at least one; and whether some were left.
+/// Takes as many items as fit in one response, and at least one. Also returns whether any were left.
 pub(super) fn fill<T>(
     items: impl Iterator<Item = T>,
     limit: usize,

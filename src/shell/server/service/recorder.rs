@@ -14,10 +14,10 @@ use super::{
     slow::SlowStatements,
 };
 
-/// What stands in the statistics for all reads that the console makes by itself.
+/// The statistics key for all reads that the console issues by itself.
 const CONSOLE_READS: &str = "// the console's own reads";
 
-/// It takes one statement after the other. While rows wait for the client, its clock stands still.
+/// Records one statement at a time. Its clock is paused while rows wait for the client.
 pub(super) struct StatementRecorder {
     databases: Arc<Databases>,
     logs: Logs,
@@ -25,17 +25,17 @@ pub(super) struct StatementRecorder {
     call: Call,
     client: Arc<Client>,
     database: Arc<str>,
-    /// The start of the latest statement, and the outline of that.
+    /// The start of the latest statement's text, and its outline.
     text: String,
     outline: Arc<str>,
     /// What the statistics count the statements as, in place of their outlines.
     counted_as: Option<Arc<str>>,
     /// The whole statement and its parameters, if a log needs more than the outline.
     whole: Option<(String, Map)>,
-    /// The time of the latest statement until the last pause, unless it has ended.
+    /// The latest statement's run time up to the last pause. `None` once it has ended.
     worked: Option<Duration>,
     resumed: Option<Instant>,
-    /// The beginning or end of a transaction that is under way.
+    /// The `begin`, `commit` or `rollback` in progress.
     boundary: Option<&'static str>,
 }
 
@@ -77,7 +77,7 @@ impl StatementRecorder {
     }
 
     pub(super) fn begin(&mut self, text: &str, parameters: &Map) {
-        self.leave();
+        self.finish_previous();
         let start = &text[..text.floor_char_boundary(SLOW_STATEMENT_BYTES_MAX)];
         if self.text != text {
             start.clone_into(&mut self.text);
@@ -94,7 +94,7 @@ impl StatementRecorder {
 
     /// Begins the event `begin`, `commit` or `rollback`.
     pub(super) fn begin_boundary(&mut self, event: &'static str) {
-        self.leave();
+        self.finish_previous();
         self.boundary = Some(event);
         self.resume();
     }
@@ -113,8 +113,8 @@ impl StatementRecorder {
         self.record(result.as_ref().map_or_else(|error| error.code, |_| OK));
     }
 
-    /// A statement whose last rows nobody wanted has not failed; one that is left while it works has.
-    fn leave(&mut self) {
+    /// A statement whose remaining rows were never fetched has succeeded. One that is abandoned while it runs has failed.
+    fn finish_previous(&mut self) {
         self.record(if self.resumed.is_none() { OK } else { INTERRUPTED });
     }
 
@@ -154,6 +154,6 @@ impl StatementRecorder {
 
 impl Drop for StatementRecorder {
     fn drop(&mut self) {
-        self.leave();
+        self.finish_previous();
     }
 }

@@ -1,9 +1,8 @@
 //! Replica repair: a node requests replacements for its damaged replicas.
 //!
-//! It is refused as long as the others cannot do without what the damaged replica may still hold
-//! ([`do_repair_replica`](Services::do_repair_replica)), and asks again. A node hears of its new replicas as a
-//! member of the meta group. Where its replica of that group is damaged too, that one comes first, and another
-//! node tells what the meta group decided.
+//! A request is refused, and retried, while the damaged replica may hold entries that the others need
+//! ([`do_repair_replica`](Services::do_repair_replica)). A node learns of its new replicas through its replica of the meta group. If that
+//! is damaged too, it is replaced first, and the node fetches the meta group's state from another node.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -24,30 +23,30 @@ use tonic::Request;
 
 use super::{
     Services,
-    members::{ClusterClient, Hop, name_meta_replica},
+    members::{ClusterClient, Hop, set_meta_replica},
 };
 
 /// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Names no partition: a program that does not know the metadata beside it refuses the request.
+/// An invalid partition, so that a version that ignores the meta replica header refuses the request.
 const NO_PARTITION: u32 = u32::MAX;
 
 /// Requests replacements for this node's damaged replicas.
 pub(crate) struct ReplicaRepair {
     services: Services,
-    introduction: v1::JoinRequest,
-    /// Replicas that were replaced. The node may not have heard of it yet.
+    join_request: v1::JoinRequest,
+    /// Replicas that were replaced. The node may not have applied that yet.
     replaced: BTreeMap<GroupId, ReplicaId>,
 }
 
 impl ReplicaRepair {
-    pub(crate) fn new(services: &Services, introduction: v1::JoinRequest) -> Self {
-        Self { services: services.clone(), introduction, replaced: BTreeMap::new() }
+    pub(crate) fn new(services: &Services, join_request: v1::JoinRequest) -> Self {
+        Self { services: services.clone(), join_request, replaced: BTreeMap::new() }
     }
 
     /// Never ends. `identity` is that of the node's data directory.
     pub(crate) async fn run(mut self, identity: &mut Identity) -> ! {
-        let mut told = None;
+        let mut logged = None;
         loop {
             sleep(PAUSE).await;
             let mut refused = BTreeMap::new();
@@ -61,16 +60,16 @@ impl ReplicaRepair {
                 }
             }
             let first = refused.iter().next().map(|(group, why)| (*group, why.clone()));
-            if let Some((_, why)) = first.as_ref().filter(|_| first != told) {
+            if let Some((_, why)) = first.as_ref().filter(|_| first != logged) {
                 tracing::warn!(replicas = refused.len(), "damaged replicas are not replaced yet: {why}");
             }
-            told = first;
-            *self.services.0.unhealed.lock().expect("no holder of this lock panics") = refused;
+            logged = first;
+            *self.services.0.repair_blockers.lock().expect("no holder of this lock panics") = refused;
         }
     }
 
-    /// Replicas here that need a new one in their place and, as far as is known, have none yet. Without the meta
-    /// group's the node would not hear of the others'.
+    /// The local replicas that need a replacement and are not known to have one. A damaged meta replica comes first, since the node would
+    /// not learn of the other replacements without it.
     fn damaged(&self) -> Vec<(GroupId, ReplicaId)> {
         let Ok(serving) = self.services.serving() else { return Vec::new() };
         let handle = &serving.router.handle;
@@ -115,11 +114,11 @@ impl ReplicaRepair {
         let mut last = ClusterError::NoLeader;
         for (_, member) in meta.active().filter(|(peer, _)| *peer != own) {
             let request = v1::RepairReplicaRequest { node_id: node_id.clone(), partition: NO_PARTITION };
-            let told = match router.channels.cluster(&member.address) {
-                Ok(client) => self.ask(client, request, replica).await,
+            let result = match router.channels.cluster(&member.address) {
+                Ok(client) => self.request_meta_replica(client, request, replica).await,
                 Err(error) => Err(error),
             };
-            match told {
+            match result {
                 Ok(meta) => return self.adopt(meta, identity).await,
                 Err(error) => last = error,
             }
@@ -127,26 +126,26 @@ impl ReplicaRepair {
         Err(last)
     }
 
-    /// Asks another node for a new replica of the meta group, and for the group's state with it.
-    async fn ask(
+    /// Asks another node to replace the meta replica, and fetches the meta group's state with that change.
+    async fn request_meta_replica(
         &self,
         client: ClusterClient,
         request: v1::RepairReplicaRequest,
         replica: ReplicaId,
     ) -> Result<MetaGroup, ClusterError> {
         let router = &self.services.serving()?.router;
-        let (mut repairing, mut telling) = (client.clone(), client);
+        let (mut repairing, mut joining) = (client.clone(), client);
         let repair = |mut request: Request<_>| async move {
-            name_meta_replica(&mut request, Some(replica));
+            set_meta_replica(&mut request, Some(replica));
             repairing.repair_replica(request).await
         };
-        let tell = |request| async move { telling.join_cluster(request).await };
+        let join = |request| async move { joining.join_cluster(request).await };
         let refused = |status| errors::of_status(&status);
         net::within(router.deadline, request, repair).await.map_err(refused)?;
-        let told = net::within(router.deadline, self.introduction.clone(), tell).await.map_err(refused)?;
+        let result = net::within(router.deadline, self.join_request.clone(), join).await.map_err(refused)?;
         let unreadable =
             |error| errors::malformed(format!("the meta group's state is not readable: {error}"));
-        let meta = MetaGroup::decode(&told.into_inner().meta_state).map_err(unreadable)?;
+        let meta = MetaGroup::decode(&result.into_inner().meta_state).map_err(unreadable)?;
         let own = router.handle.shared.peer;
         let is_new = |living: ReplicaId| living != replica;
         if meta.state().map.group(GroupId::META).and_then(|group| group.living_at(own)).is_some_and(is_new) {
@@ -155,12 +154,12 @@ impl ReplicaRepair {
         Err(ClusterError::new(ErrorCode::Unavailable, "the node that was asked has not heard of it yet"))
     }
 
-    /// Goes on from another node's word. Durable first: a restart must not take the new replica for the old one.
+    /// Adopts the meta state from another node. It is persisted first, so that a restart cannot mistake the new replica for the old one.
     async fn adopt(&self, meta: MetaGroup, identity: &mut Identity) -> Result<(), ClusterError> {
         identity.follow_anew(meta.encode())?;
         let handle = &self.services.serving()?.router.handle;
         if let Some(meta) = handle.shared.learn_meta(meta) {
-            // A node that is stopping begins as it was told.
+            // A stopping node loads the persisted state at its next start.
             let _ = handle.send(Command::AdoptMeta(meta)).await;
         }
         Ok(())
@@ -169,7 +168,7 @@ impl ReplicaRepair {
 
 impl Services {
     /// Why a damaged replica here is not replaced yet.
-    pub(super) fn why_unhealed(&self, group: GroupId) -> Option<String> {
-        self.0.unhealed.lock().expect("no holder of this lock panics").get(&group).cloned()
+    pub(super) fn repair_blocker(&self, group: GroupId) -> Option<String> {
+        self.0.repair_blockers.lock().expect("no holder of this lock panics").get(&group).cloned()
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct Scrubber {
     pub(super) transactions: Arc<TransactionManager>,
     pub(super) queue: Queue,
     pub(super) data_dir: PathBuf,
-    /// The store and the log serve one request at a time. This is the number of the latest, of any database.
+    /// The store and the log serve one scrub request at a time. Holds the number of the latest request of any database.
     pub(super) turn: Arc<tokio::sync::Mutex<u64>>,
 }
 
@@ -69,11 +69,11 @@ impl Scrubber {
         let (Router { handle, reads, .. }, began) = (&*self.transactions.router, Instant::now());
         let stopping = |error| of_request(error, PartitionId(0));
         self.transactions.databases()?.catch_up_if_used().await?;
-        // A copy has never had what was erased in its source.
+        // A copy never had the data that was erased in its source.
         if handle.shared.directory().get(id).is_some_and(|database| erased.0 <= database.inherited_until) {
             return Ok(());
         }
-        self.outlast_copies().await;
+        self.wait_for_copies().await;
         while handle.ask(Command::HasLeftovers).await.map_err(stopping)? {
             sleep(PAUSE).await;
         }
@@ -120,7 +120,7 @@ impl Scrubber {
     }
 
     /// Waits until the running copies of the database have ended or begun again, and its former layouts are deleted.
-    async fn outlast_copies(&self) {
+    async fn wait_for_copies(&self) {
         let (shared, id) = (&self.transactions.router.handle.shared, self.transactions.database().id);
         let (before, mut changes) = (shared.directory(), shared.directory.subscribe());
         let readers = before.all().filter(|(own, database)| *own == id || database.parent == Some(id));

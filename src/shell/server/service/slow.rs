@@ -8,7 +8,7 @@ use kotoba_runtime::clock;
 
 #[derive(Clone, Debug)]
 pub(super) struct SlowStatement {
-    /// Since 1970.
+    /// The end time, since the Unix epoch.
     pub(super) ended: Duration,
     pub(super) took: Duration,
     pub(super) call: Call,

@@ -1,4 +1,4 @@
-//! Scans a partition at a timestamp, so that an export of many pages and partitions is one state of the graph.
+//! Scans a partition at a timestamp, so that an export of many pages and partitions reads one snapshot.
 
 use futures_util::future::try_join_all;
 use kotoba_db_cluster_proto::v1;

@@ -1,4 +1,4 @@
-//! State repair: a replica whose tables are damaged, and whose log is intact, fetches the state of another one.
+//! State repair: a replica with damaged tables and an intact log fetches a snapshot from another replica.
 
 use std::{
     io::Write,
@@ -23,13 +23,13 @@ use kotoba_rpc::{error::ClusterError, wire::errors};
 use kotoba_runtime::fs::File;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Answers, Services, backup};
+use super::{ResponseStream, Services, backup};
 
-/// The pause between two rounds, and between two looks at an import.
+/// The pause between repair rounds, and between polls of an import.
 const PAUSE: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
-/// A node that sends nothing for so long is given up for another one.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// A node that sends nothing for this long is abandoned for another.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Services {
     /// Runs until the node stops.
@@ -37,7 +37,7 @@ impl Services {
         let handle = &self.opened().await.router.handle;
         while timeout(PAUSE, handle.commands.closed()).await.is_err() {
             for (group, applied) in handle.lost_states() {
-                // The name is that of a file which a restart and an erasure remove.
+                // Restarts and erasures delete files with this name pattern.
                 let file = data_dir.join("snapshots").join(format!("built-{}-fetched.snapshot", group.0));
                 tokio::select! {
                     biased;
@@ -86,7 +86,7 @@ impl Services {
                 .await
                 .map_err(|_| ClusterError::Unavailable("the import has failed".into()))?
         {
-            if began.elapsed() >= SILENCE_MAX {
+            if began.elapsed() >= STALL_TIMEOUT {
                 return Err(ClusterError::Unavailable("its log has not reached that state".into()));
             }
             sleep(POLL).await;
@@ -98,7 +98,7 @@ impl Services {
         &self,
         group: GroupId,
         min_index: Index,
-    ) -> Result<Answers<v1::BackupPart>, ClusterError> {
+    ) -> Result<ResponseStream<v1::BackupPart>, ClusterError> {
         let services = self.of_layout(LayoutId::of(group))?;
         let router = &services.serving()?.router;
         let applied = timeout(router.deadline, router.handle.wait_applied(group.local(), min_index)).await;
@@ -112,25 +112,25 @@ impl Services {
     }
 }
 
-/// Returns the position of the state. The import checks the rest.
+/// Downloads a snapshot and returns its log position. The import validates the rest.
 async fn download(
     router: &Router,
     address: &str,
     request: v1::FetchStateRequest,
     path: &Path,
 ) -> Result<Position, ClusterError> {
-    let (silent, refused) = (
+    let (timed_out, refused) = (
         |_| ClusterError::Unavailable(format!("the node at {address} does not answer")),
         |status| errors::of_status(&status),
     );
-    let mut parts = timeout(SILENCE_MAX, router.channels.copies(address)?.fetch_state(request))
+    let mut parts = timeout(STALL_TIMEOUT, router.channels.copies(address)?.fetch_state(request))
         .await
-        .map_err(silent)?
+        .map_err(timed_out)?
         .map_err(refused)?
         .into_inner();
     let (mut file, mut header) = (None, None);
     while let Some(v1::BackupPart { data }) =
-        timeout(SILENCE_MAX, parts.message()).await.map_err(silent)?.map_err(refused)?
+        timeout(STALL_TIMEOUT, parts.message()).await.map_err(timed_out)?.map_err(refused)?
     {
         header = header.or_else(|| SnapshotHeader::read(&mut &data[..]).ok());
         let path = path.to_owned();

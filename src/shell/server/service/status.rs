@@ -1,4 +1,4 @@
-//! What the cluster is doing, as one node tells it.
+//! The `Status` RPC: the cluster's state as one node sees it.
 
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
@@ -21,13 +21,13 @@ use tonic::Response;
 
 use super::{Services, Serving};
 
-/// How long another node may take to say what it is doing before it is shown as unreachable.
+/// How long another node may take to report its status before it is shown as unreachable.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a group may take to confirm its leader before the cluster is shown as not serving.
 pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
-/// How often the start looks whether the cluster serves.
+/// How often startup polls for readiness.
 const READY_INTERVAL: Duration = Duration::from_millis(50);
-/// How long after its start a node counts a raise of the first feature level as under way.
+/// How long after its start a node waits for the first feature level to be raised.
 const FIRST_RAISE_MAX: Duration = Duration::from_secs(10);
 
 impl Services {
@@ -45,7 +45,7 @@ impl Services {
         if request.local {
             return Ok(projection::attach(response, &vec![own]));
         }
-        let (mut nodes, mut waiting_for) = tokio::join!(other_nodes(serving), awaited(serving));
+        let (mut nodes, mut waiting_for) = tokio::join!(other_nodes(serving), readiness_blockers(serving));
         nodes.extend(response.nodes.drain(..).map(|node| (node, own)));
         nodes.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
         let reports;
@@ -105,10 +105,10 @@ impl Services {
         let is_tie_breaker = router.handle.shared.peer.is_tie_breaker();
         for group in groups {
             let partition = PartitionId::of_group(group.group);
-            let unhealed = group
+            let repair_blockers = group
                 .fault
                 .as_ref()
-                .and_then(|_| self.why_unhealed(serving.router.handle.layout.group(group.group)));
+                .and_then(|_| self.repair_blocker(serving.router.handle.layout.group(group.group)));
             let mut status = group_status(&meta, group);
             if is_tie_breaker && partition.is_some() {
                 status.digest.clear();
@@ -117,7 +117,7 @@ impl Services {
                     status.role = "tie-breaker".into();
                 }
             }
-            if let Some(why) = unhealed {
+            if let Some(why) = repair_blockers {
                 status.fault = format!("{}; not replaced yet: {why}", status.fault);
             }
             match partition {
@@ -154,7 +154,7 @@ impl Services {
     /// Whether every group has a leader that answers a read, and a new cluster has raised its feature level.
     pub async fn is_serving(&self) -> bool {
         match self.serving() {
-            Ok(serving) => !serving.users.awaits_first() && awaited(serving).await.is_empty(),
+            Ok(serving) => !serving.users.awaits_first() && readiness_blockers(serving).await.is_empty(),
             Err(_) => false,
         }
     }
@@ -167,7 +167,7 @@ impl Services {
     }
 }
 
-/// The status of the default database stands for the cluster, so it tells of the others' failed replicas. It names them only by id.
+/// The default database's status represents the cluster, so it also reports other databases' failed replicas, by id only.
 fn database_faults(serving: &Serving) -> Option<String> {
     let failed = serving.router.handle.failed_in_other_databases();
     let first = name_of(*failed.first().filter(|_| serving.database_id().is_default())?);
@@ -177,7 +177,7 @@ fn database_faults(serving: &Serving) -> Option<String> {
     ))
 }
 
-/// The same for the databases that cannot elect a leader. They are not asked, because that would wake the idle ones.
+/// Reports the databases that cannot elect a leader. They are not probed, because that would wake the idle ones.
 fn databases_without_majority(serving: &Serving, nodes: &[v1::NodeStatus]) -> Option<String> {
     let (meta, directory) = serving.router.handle.shared.meta_and_directory();
     let is_up = |peer: PeerId| {
@@ -196,31 +196,31 @@ fn databases_without_majority(serving: &Serving, nodes: &[v1::NodeStatus]) -> Op
     ))
 }
 
-/// Every other member, asked at once.
+/// Fetches the status of all other members concurrently.
 async fn other_nodes(serving: &Serving) -> Vec<(v1::NodeStatus, Option<ProjectionReport>)> {
     let router = &serving.router;
     let own = router.handle.shared.peer;
     let meta = router.routing.meta();
     let cluster_id = meta.cluster_id.to_string();
-    let mut asked = JoinSet::new();
+    let mut requests = JoinSet::new();
     for (peer, member) in meta.active() {
         if peer == own {
             continue;
         }
         let (id, address, cluster_id) = (member.node.0.clone(), member.address.clone(), cluster_id.clone());
         let client = router.channels.cluster(&address);
-        asked.spawn(async move {
+        requests.spawn(async move {
             let answer = match client {
                 Ok(mut client) => {
                     let call = |request| async move { client.status(request).await };
-                    let told = net::within(NODE_TIMEOUT, v1::StatusRequest { local: true }, call);
-                    tokio::time::timeout(NODE_TIMEOUT, told).await.ok().and_then(Result::ok)
+                    let reported = net::within(NODE_TIMEOUT, v1::StatusRequest { local: true }, call);
+                    tokio::time::timeout(NODE_TIMEOUT, reported).await.ok().and_then(Result::ok)
                 }
                 Err(_) => None,
             };
-            let told = answer.and_then(|answer| {
+            let reported = answer.and_then(|answer| {
                 let report = projection::reports_in(&answer).pop().flatten();
-                Some((told_of(answer.into_inner(), &id, &cluster_id)?, report))
+                Some((member_status(answer.into_inner(), &id, &cluster_id)?, report))
             });
             let unreachable = || v1::NodeStatus {
                 id: id.clone(),
@@ -228,21 +228,21 @@ async fn other_nodes(serving: &Serving) -> Vec<(v1::NodeStatus, Option<Projectio
                 state: "unreachable".into(),
                 ..v1::NodeStatus::default()
             };
-            told.unwrap_or_else(|| (unreachable(), None))
+            reported.unwrap_or_else(|| (unreachable(), None))
         });
     }
-    asked.join_all().await
+    requests.join_all().await
 }
 
-/// What a node says of itself. At a member's address a node of another cluster may answer, even under
-/// the member's name; one that is in no cluster yet tells no cluster id.
-fn told_of(answer: v1::StatusResponse, id: &str, cluster_id: &str) -> Option<v1::NodeStatus> {
+/// Extracts a member's own status. A node of another cluster may respond at the member's address, even under its name. A node that has not
+/// joined yet reports no cluster id.
+fn member_status(answer: v1::StatusResponse, id: &str, cluster_id: &str) -> Option<v1::NodeStatus> {
     let is_ours = answer.cluster_id.is_empty() || answer.cluster_id == cluster_id;
     answer.nodes.into_iter().find(|node| is_ours && node.id == id)
 }
 
-/// The groups that have no leader that answers, in order.
-pub(super) async fn silent_groups(serving: &Serving) -> Vec<GroupId> {
+/// The groups whose leader does not confirm a read, in order.
+pub(super) async fn leaderless_groups(serving: &Serving) -> Vec<GroupId> {
     let router = &serving.router;
     let groups: Vec<GroupId> =
         router.routing.meta().map.default_groups().iter().map(|group| group.group).collect();
@@ -255,28 +255,28 @@ pub(super) async fn silent_groups(serving: &Serving) -> Vec<GroupId> {
             (group, barriers.confirm(group, within).await.is_ok())
         });
     }
-    let mut silent: Vec<GroupId> =
+    let mut leaderless: Vec<GroupId> =
         rounds.join_all().await.into_iter().filter_map(|(group, ok)| (!ok).then_some(group)).collect();
-    silent.sort_unstable();
-    silent
+    leaderless.sort_unstable();
+    leaderless
 }
 
-/// What keeps the cluster from serving: a sentence for each kind of such groups.
+/// Describes the leaderless groups: one phrase for the meta group and one for the partitions.
 async fn groups_without_leader(serving: &Serving) -> Vec<String> {
-    let mut silent = silent_groups(serving).await;
+    let mut leaderless = leaderless_groups(serving).await;
     let mut waiting = Vec::new();
-    if silent.first() == Some(&GroupId::META) {
+    if leaderless.first() == Some(&GroupId::META) {
         waiting.push("a leader of the meta group".to_owned());
-        silent.remove(0);
+        leaderless.remove(0);
     }
-    if let Some(first) = silent.first().copied().and_then(PartitionId::of_group) {
-        waiting.push(format!("leaders of {} partitions, partition {} among them", silent.len(), first.0));
+    if let Some(first) = leaderless.first().copied().and_then(PartitionId::of_group) {
+        waiting.push(format!("leaders of {} partitions, partition {} among them", leaderless.len(), first.0));
     }
     waiting
 }
 
 /// What the cluster needs before it serves.
-async fn awaited(serving: &Serving) -> Vec<String> {
+async fn readiness_blockers(serving: &Serving) -> Vec<String> {
     let mut waiting = groups_without_leader(serving).await;
     waiting.extend(is_raising_first_level(serving).then(|| "its feature level to be raised".to_owned()));
     waiting
@@ -294,7 +294,7 @@ fn is_raising_first_level(serving: &Serving) -> bool {
         && !router.routing.meta().followers().any(is_older)
 }
 
-/// How far each replica is behind its leader, where the leader's node told its commit index.
+/// Computes each replica's lag behind its leader, if the leader's node reported its commit index.
 fn fill_lags(nodes: &mut [v1::NodeStatus]) {
     let mut commits = std::collections::BTreeMap::new();
     let statuses = |node: &v1::NodeStatus| {
@@ -357,7 +357,7 @@ fn node_name(meta: &MetaState, peer: PeerId) -> String {
     meta.members.get(&peer).map(|member| member.node.0.clone()).unwrap_or_default()
 }
 
-/// What a node says of itself in one word or two.
+/// The node's state in a word or two.
 fn state_of(shared: &Shared, groups: &[GroupStatus]) -> &'static str {
     if groups.iter().any(|group| group.fault.is_some()) {
         "faulted"
@@ -390,10 +390,10 @@ mod tests {
             let cluster_id = cluster_id.into();
             v1::StatusResponse { cluster_id, nodes: vec![node], ..v1::StatusResponse::default() }
         };
-        assert!(told_of(answer("ours"), "n1", "ours").is_some());
-        assert!(told_of(answer(""), "n1", "ours").is_some(), "it is about to join");
-        assert!(told_of(answer("theirs"), "n1", "ours").is_none());
-        assert!(told_of(answer("ours"), "n2", "ours").is_none());
+        assert!(member_status(answer("ours"), "n1", "ours").is_some());
+        assert!(member_status(answer(""), "n1", "ours").is_some(), "it is about to join");
+        assert!(member_status(answer("theirs"), "n1", "ours").is_none());
+        assert!(member_status(answer("ours"), "n2", "ours").is_none());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Takes the time of clients' requests.
+//! Measures the latency of client requests.
 
 use kotoba_node::handle::{
     Shared,
@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::Services;
 
-/// A request under way. It is counted when this is dropped, so those count too that their clients did not wait for.
+/// Times a request in flight. It is recorded on drop, so cancelled requests count too.
 pub(super) struct Stopwatch<'a> {
     calls: &'a Calls,
     call: Call,
@@ -27,7 +27,7 @@ impl<'a> Stopwatch<'a> {
         self.ending = ending;
     }
 
-    /// Ends as a result says, and hands that on.
+    /// Stops with the result's outcome, and returns the result.
     pub(super) fn stop_with<T, E>(self, result: Result<T, E>) -> Result<T, E> {
         self.stop(Ending::done_if(result.is_ok()));
         result

@@ -1,10 +1,10 @@
-//! Raising the cluster's feature level once every member can do a higher one.
+//! Rolling upgrades: raises the cluster's feature level once every member supports a higher one.
 //!
-//! 1. Each node looks whether all members are there and say that they can. Then it marks its data directory, so that no
-//!    older program opens it any more: what comes next is not for those.
-//! 2. The node that leads the meta group asks all others whether they have, and has the meta group decide.
+//! 1. Each node waits until all members are connected and support the level. It then marks its data directory, so that older versions,
+//!    which cannot read the new formats, refuse to open it.
+//! 2. The meta group's leader checks that all nodes have done so, and commits the new level.
 //!
-//! Until then a node may go back to the older program, with an empty data directory.
+//! Until then a node may be downgraded, with an empty data directory.
 
 use std::{
     path::{Path, PathBuf},
@@ -23,10 +23,10 @@ use tokio::time::sleep;
 
 use super::Services;
 
-/// The pause between two looks at what the members can do.
-const LOOK: Duration = Duration::from_millis(250);
+/// The interval between checks of the members' levels.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A node's part in it.
+/// One node's part of the upgrade.
 pub(crate) struct Upgrade {
     services: Services,
     handle: NodeHandle,
@@ -52,12 +52,12 @@ impl Upgrade {
         }
     }
 
-    /// Ends when the cluster has the highest level that this node may do.
+    /// Returns when the cluster has the highest level that this node offers.
     pub(crate) async fn run(self) {
-        let (mut is_marked, mut told) = (false, None);
+        let (mut is_marked, mut logged) = (false, None);
         while self.handle.shared.level() < self.hello.offered() {
-            sleep(LOOK).await;
-            if !self.all_can() {
+            sleep(POLL_INTERVAL).await;
+            if !self.all_support() {
                 continue;
             }
             let step = if is_marked { self.raise().await } else { self.mark().await };
@@ -65,17 +65,17 @@ impl Upgrade {
                 Ok(()) => is_marked = true,
                 Err(error) => {
                     let why = Some(error.report());
-                    if why != told {
+                    if why != logged {
                         tracing::info!("the feature level is not raised yet: {}", error.report());
                     }
-                    told = why;
+                    logged = why;
                 }
             }
         }
     }
 
-    /// Whether every other member is there and can do what this node can.
-    fn all_can(&self) -> bool {
+    /// Whether every other member is connected and supports this node's level.
+    fn all_support(&self) -> bool {
         let (own, level) = (self.handle.shared.peer, self.hello.offered());
         self.handle.meta().followers().all(|peer| peer == own || self.peers.can_do(peer, level))
     }

@@ -1,7 +1,7 @@
-//! Comparing the members' states at one log position.
+//! On-demand comparison of a partition's replicas at one log index.
 //!
-//! A marker entry in a partition's log makes every member keep a view of its state at that entry.
-//! Whoever compares asks each member for the digest of its view, and where two differ for the rows.
+//! A marker entry makes every replica keep a snapshot view at that entry. The client fetches each view's digest, and the rows of views that
+//! differ.
 
 use std::sync::Arc;
 
@@ -93,7 +93,7 @@ impl Services {
         Ok(v1::VerifyScanResponse { rows, done: last && !cut })
     }
 
-    /// The state kept at a marker; none, as long as this node has not applied the log up to it.
+    /// The view kept at a marker, or `None` if this node has not applied the marker yet.
     fn view(&self, partition: u32, index: u64) -> Result<Option<Arc<dyn VerifyView>>, ClusterError> {
         let serving = self.serving()?;
         let routing = &serving.router.routing;

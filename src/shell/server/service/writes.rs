@@ -22,14 +22,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
 
 use super::{
-    Answers, Services, Serving,
+    ResponseStream, Services, Serving,
     audit::{Entry, OK},
     timing::Stopwatch,
 };
 
-/// Answers that wait for the network, of one stream. When it does not take them the stream stops
-/// reading requests.
-const ANSWERS_WAITING_MAX: usize = 1024;
+/// The responses that one stream may buffer. While the buffer is full, no more requests are read.
+const RESPONSE_QUEUE_CAPACITY: usize = 1024;
 
 impl Services {
     pub(super) async fn do_execute(
@@ -45,7 +44,7 @@ impl Services {
         if !request.client_id.is_empty() {
             return Ok(router.execute(request, user).await);
         }
-        // A client that does not repeat requests needs no session: it goes under the node's own.
+        // A client that does not retry needs no session, so its write uses the node's own.
         let turn = own_session.turn().await?;
         let Session { client_id, request_id, acked_below } = turn.session();
         let prepared =
@@ -57,16 +56,16 @@ impl Services {
         &self,
         request: Request<Streaming<ClientRequest>>,
         user: String,
-    ) -> Result<Answers<ClientResponse>, ClusterError> {
+    ) -> Result<ResponseStream<ClientResponse>, ClusterError> {
         let serving = self.serving()?;
         let (router, queue) = (Arc::clone(&serving.router), serving.own_queue().cloned());
-        // A node that stops takes nothing more, and does not wait for clients that have nothing to say.
+        // A stopping node accepts no more requests, and does not wait for idle clients.
         let work = serving.transactions.drain.admit()?;
         let (audit, database) = (serving.logs.audit.clone(), Arc::clone(&router.handle.database.name));
         let (address, author) = (client_address(request.extensions()), user.clone());
-        let log = move |answer: &Result<ClientResponse, Status>| {
+        let log = move |response: &Result<ClientResponse, Status>| {
             if let (Some(audit), Ok(ClientResponse { success, error_code, result_cid, .. })) =
-                (&audit, answer)
+                (&audit, response)
             {
                 let outcome = if *success { OK } else { error_code };
                 audit.push(&Entry {
@@ -85,9 +84,9 @@ impl Services {
         let requests = request.into_inner().take_until(serving.transactions.drain.begun());
         let shared = Arc::clone(&router.handle.shared);
         let pipeline = Pipeline::new(router).counted_as(Call::ExecuteStream);
-        let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
+        let (responses, stream) = mpsc::channel(RESPONSE_QUEUE_CAPACITY);
         kotoba_runtime::spawn(
-            run_stream(shared, pipeline, queue, user, requests, answers).map(|()| drop(work)),
+            run_stream(shared, pipeline, queue, user, requests, responses).map(|()| drop(work)),
         );
         Ok(Box::pin(ReceiverStream::new(stream).inspect(log)))
     }
@@ -108,33 +107,33 @@ impl Services {
     }
 }
 
-/// Whether a write is to be taken at once and carried out later.
+/// Whether a write is queued and applied later.
 fn is_eventual(request: &ClientRequest) -> bool {
     request.consistency == i32::from(Consistency::Eventual)
 }
 
-/// Takes requests and gives answers until the client has closed its side and has all answers, or
-/// is gone. What it left under way is carried out all the same: its session tells, if it asks again.
+/// Serves the stream until the client has closed its side and has all responses, or disconnects. Writes in flight are still applied, and
+/// the session deduplicates a retry.
 async fn run_stream(
     shared: Arc<Shared>,
     mut pipeline: Pipeline,
     queue: Result<Queue, ClusterError>,
     user: String,
     requests: impl Stream<Item = Result<ClientRequest, Status>>,
-    answers: mpsc::Sender<Result<ClientResponse, Status>>,
+    responses: mpsc::Sender<Result<ClientResponse, Status>>,
 ) {
     let (mut requests, mut open) = (pin!(requests), true);
     let mut queued = FuturesUnordered::new();
     while open || pipeline.in_flight() + queued.len() > 0 {
         tokio::select! {
             biased;
-            answer = pipeline.next(), if pipeline.in_flight() > 0 => {
-                if answers.send(Ok(answer)).await.is_err() {
+            response = pipeline.next(), if pipeline.in_flight() > 0 => {
+                if responses.send(Ok(response)).await.is_err() {
                     return;
                 }
             }
-            Some(answer) = queued.next() => {
-                if answers.send(Ok(answer)).await.is_err() {
+            Some(response) = queued.next() => {
+                if responses.send(Ok(response)).await.is_err() {
                     return;
                 }
             }
@@ -142,7 +141,7 @@ async fn run_stream(
                 match request {
                     Some(Ok(request)) if is_eventual(&request) => {
                         let stopwatch = Stopwatch::start(&shared, Call::ExecuteStream);
-                        let count = |answer: &ClientResponse| stopwatch.stop(Ending::done_if(answer.success));
+                        let count = |response: &ClientResponse| stopwatch.stop(Ending::done_if(response.success));
                         let taking = match &queue {
                             Ok(queue) => queue.take(request, &user).left_future(),
                             Err(error) => {
@@ -155,14 +154,14 @@ async fn run_stream(
                     Some(Ok(request)) => pipeline.submit(request, &user),
                     None => open = false,
                     Some(Err(status)) => {
-                        // Malformed or broken: nothing more can be read from it.
+                        // The stream is malformed or broken, and cannot be read further.
                         let status = errors::of_transport(&status).unwrap_or(status);
-                        let _ = answers.send(Err(status)).await;
+                        let _ = responses.send(Err(status)).await;
                         return;
                     }
                 }
             }
-            () = answers.closed() => return,
+            () = responses.closed() => return,
         }
     }
 }

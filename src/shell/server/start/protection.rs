@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::NodeConfig;
 
 const RETRY: Duration = Duration::from_millis(200);
-/// How long after founding its cluster a protected node still stops at the word of an unauthenticated caller.
+/// How long after founding its cluster a protected node still stops on an unauthenticated caller's claim.
 const CLAIM_WINDOW: Duration = Duration::from_mins(10);
 
 fn is_exposed(config: &NodeConfig) -> bool {

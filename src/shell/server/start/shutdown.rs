@@ -1,4 +1,4 @@
-//! Taking a node out of service.
+//! Graceful shutdown.
 //!
 //! 1. Drain the clients while leaderships move. Peers' calls and routing tables are still served.
 //! 2. Archive the last changes, while this node still counts for the quorum.
@@ -20,9 +20,9 @@ use tokio::{
 
 use super::Assembled;
 
-/// How long a stopping node waits for others to lead what it led.
+/// How long a stopping node waits for its leadership transfers.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
-/// How long it archives at least. It also has the time that the drain has not used.
+/// The minimum time for archiving. It also gets the time that the drain did not use.
 const ARCHIVE_MIN: Duration = Duration::from_secs(5);
 /// The time for all steps of a stop that `shutdown_timeout` does not limit.
 const OTHER_STEPS_MAX: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ impl Assembled {
         }
         self.transactions.scheduler.close();
         self.peers.close();
-        // It was told to end; a panic of its was reported when it happened.
+        // The driver was told to stop. Any panic was reported when it happened.
         let _ = self.driving.await;
     }
 

@@ -47,7 +47,7 @@ fn alone_in(directory: &Path) -> NodeConfig {
     }
 }
 
-/// Waits until both probes answer so, over HTTP and gRPC.
+/// Waits until both probes report this status, over HTTP and gRPC.
 async fn until_probes(address: SocketAddr, http: &str, grpc: ServingStatus) {
     let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
     for (path, service) in [("/livez", "liveness"), ("/readyz", "readiness")] {
@@ -55,10 +55,10 @@ async fn until_probes(address: SocketAddr, http: &str, grpc: ServingStatus) {
             let (mut stream, mut answer) = (TcpStream::connect(address).await.unwrap(), String::new());
             stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await.unwrap();
             stream.read_to_string(&mut answer).await.unwrap();
-            let told = HealthClient::new(channel.clone())
+            let response = HealthClient::new(channel.clone())
                 .check(HealthCheckRequest { service: service.into() })
                 .await;
-            if answer.split(' ').nth(1) == Some(http) && told.unwrap().into_inner().status() == grpc {
+            if answer.split(' ').nth(1) == Some(http) && response.unwrap().into_inner().status() == grpc {
                 break;
             }
             sleep(Duration::from_millis(50)).await;
@@ -66,13 +66,13 @@ async fn until_probes(address: SocketAddr, http: &str, grpc: ServingStatus) {
     }
 }
 
-async fn is_not_live_after(blow: impl FnOnce(&NodeHandle) -> Command) {
-    let (directory, patience) = (tempfile::tempdir().unwrap(), Duration::from_secs(60));
+async fn is_not_live_after(inject: impl FnOnce(&NodeHandle) -> Command) {
+    let (directory, time_limit) = (tempfile::tempdir().unwrap(), Duration::from_secs(60));
     let node = start(alone_in(directory.path()), default_loader()).await.unwrap();
-    timeout(patience, until_probes(node.address, "200", ServingStatus::Serving)).await.expect("ready");
+    timeout(time_limit, until_probes(node.address, "200", ServingStatus::Serving)).await.expect("ready");
     let handle = &node.services.serving().unwrap().router.handle;
-    handle.send(blow(handle)).await.unwrap();
-    timeout(patience, until_probes(node.address, "503", ServingStatus::NotServing)).await.expect("not live");
+    handle.send(inject(handle)).await.unwrap();
+    timeout(time_limit, until_probes(node.address, "503", ServingStatus::NotServing)).await.expect("not live");
     node.stop().await.unwrap();
 }
 

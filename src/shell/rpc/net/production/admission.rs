@@ -1,8 +1,7 @@
-//! Which connections a node takes, so that clients never use up the files that log, store and other members need.
+//! Connection admission control, so that clients cannot exhaust the file descriptors that the log, the store and peers need.
 //!
-//! A connection is an open file. Clients may have half of those that the process can open. A connection beyond that is a
-//! newcomer: another member shows with its first call who it is, and stays; every other call is answered that the node is
-//! busy. There are few newcomers at a time, and a further one takes the place of the oldest.
+//! Clients get slots for half of the process's descriptors. A connection beyond that is *pending*: it is admitted if its first call
+//! identifies a member, and other calls get a busy error. Few connections may be pending, and a new one evicts the oldest.
 
 use std::{
     io,
@@ -26,109 +25,109 @@ use tokio::{
 use tonic::{codegen::http, transport::server::Connected};
 
 use super::{
-    silence::{Asker, Silence},
+    idle_timer::{PeerKind, IdleTimer},
     socket::{Accepted, Socket},
 };
 use crate::net::{
-    serve::is_of_member,
-    tls::{Tls, certificate::Holder},
+    serve::is_from_member,
+    tls::{Tls, certificate::ClientIdentity},
 };
 
-/// The pause after the system could not give a connection: it lacks files or memory.
+/// The pause after `accept` fails for lack of descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How often it is said that connections are refused.
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+/// The minimum interval between warnings about refused connections.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Connections beyond so many are the crowd.
-const BEFORE_CROWD: usize = 256;
-/// With fewer places the operator is told.
-const PLACES_FEW: usize = 2048;
+/// Connections beyond this count form the *crowd*, which is pinged less often.
+const CROWD_THRESHOLD: usize = 256;
+/// The node warns if it has fewer slots than this.
+const SLOTS_WARN_BELOW: usize = 2048;
 
-/// Gives connections their places. Clones are the same places.
+/// Assigns slots to connections. Clones share the slots.
 #[derive(Clone, Debug)]
 pub(crate) struct Admission(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    places: Arc<Semaphore>,
-    places_max: usize,
-    few: Arc<Semaphore>,
-    newcomers_max: usize,
-    newcomers: Mutex<Vec<Newcomer>>,
+    slots: Arc<Semaphore>,
+    slots_max: usize,
+    below_crowd: Arc<Semaphore>,
+    pending_max: usize,
+    pending: Mutex<Vec<PendingConnection>>,
     refused: Counter,
     open: Gauge,
-    said: Mutex<Option<Instant>>,
+    last_warning: Mutex<Option<Instant>>,
 }
 
-/// A connection without a place.
+/// A connection without a slot.
 #[derive(Debug)]
-struct Newcomer {
-    /// Gone with the connection, which gives its place back.
-    place: Weak<OnceLock<Place>>,
+struct PendingConnection {
+    /// Weak, so that dropping the connection releases its slot.
+    slot: Weak<OnceLock<Slot>>,
     /// Ends the connection.
-    end: oneshot::Sender<()>,
+    evict: oneshot::Sender<()>,
 }
 
-/// Why a connection may stay.
+/// Why a connection is admitted.
 #[derive(Debug)]
-enum Place {
-    /// One of those that clients have, given back with the connection.
-    OfClients { _permit: OwnedSemaphorePermit },
-    /// It is another member's.
-    OfMember,
+enum Slot {
+    /// It holds a client permit, which is released with the connection.
+    Client { _permit: OwnedSemaphorePermit },
+    /// It comes from another member.
+    Member,
 }
 
-impl Newcomer {
-    fn still_waits(&self) -> bool {
-        self.place.upgrade().is_some_and(|place| place.get().is_none())
+impl PendingConnection {
+    fn is_pending(&self) -> bool {
+        self.slot.upgrade().is_some_and(|slot| slot.get().is_none())
     }
 }
 
 impl Admission {
-    /// Places for as many clients as this process has files for. `refused` counts connections that got none.
+    /// Derives the number of slots from the descriptor limit. `refused` counts connections that got none.
     pub(crate) fn new(refused: Counter, open: Gauge) -> Self {
-        let places = fs::open_files_max().map_or(CONNECTIONS_MAX, |files| (files / 2).min(CONNECTIONS_MAX));
-        if places < PLACES_FEW {
+        let slots = fs::open_files_max().map_or(CONNECTIONS_MAX, |files| (files / 2).min(CONNECTIONS_MAX));
+        if slots < SLOTS_WARN_BELOW {
             tracing::warn!(
-                "only {places} connections of clients are served: raise the limit of open files (ulimit -n) for more"
+                "only {slots} connections of clients are served: raise the limit of open files (ulimit -n) for more"
             );
         }
-        Self::with_places(places, NEWCOMERS_MAX.min(places / 4).max(1), refused, open)
+        Self::with_slots(slots, NEWCOMERS_MAX.min(slots / 4).max(1), refused, open)
     }
 
-    fn with_places(places_max: usize, newcomers_max: usize, refused: Counter, open: Gauge) -> Self {
-        let places = Arc::new(Semaphore::new(places_max));
-        let (newcomers, said) = (Mutex::default(), Mutex::default());
-        let few = Arc::new(Semaphore::new(BEFORE_CROWD));
-        Self(Arc::new(Inner { places, few, places_max, newcomers_max, newcomers, refused, open, said }))
+    fn with_slots(slots_max: usize, pending_max: usize, refused: Counter, open: Gauge) -> Self {
+        let slots = Arc::new(Semaphore::new(slots_max));
+        let (pending, last_warning) = (Mutex::default(), Mutex::default());
+        let below_crowd = Arc::new(Semaphore::new(CROWD_THRESHOLD));
+        Self(Arc::new(Inner { slots, below_crowd, slots_max, pending_max, pending, refused, open, last_warning }))
     }
 
-    /// The connections that arrive. What the system cannot give now, it is asked for again later.
+    /// Accepts connections, and retries after a pause if `accept` fails.
     pub(super) fn incoming(
         self,
         listener: TcpListener,
         tls: Option<Tls>,
         ping_round: Duration,
-    ) -> impl Stream<Item = Guest> {
+    ) -> impl Stream<Item = Connection> {
         stream::unfold((self, listener, tls), move |(admission, listener, tls)| async move {
-            if admission.0.places.available_permits() == 0 {
-                // A newcomer that has to leave closes its file before another one is opened.
+            if admission.0.slots.available_permits() == 0 {
+                // Let an evicted connection close its descriptor before another is opened.
                 tokio::task::yield_now().await;
             }
             loop {
                 match listener.accept().await {
                     Ok((stream, from)) => {
-                        let guest = admission.receive(
+                        let connection = admission.admit(
                             Accepted::new(stream, tls.as_ref()),
                             from,
-                            Silence::new(ping_round),
+                            IdleTimer::new(ping_round),
                         );
-                        return Some((guest, (admission, listener, tls)));
+                        return Some((connection, (admission, listener, tls)));
                     }
-                    // The other side gave up meanwhile.
+                    // The peer gave up meanwhile.
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                     Err(error) => {
-                        admission.say(|| format!("a connection cannot be accepted now: {error}"));
+                        admission.warn_throttled(|| format!("a connection cannot be accepted now: {error}"));
                         sleep(ACCEPT_PAUSE).await;
                     }
                 }
@@ -136,167 +135,167 @@ impl Admission {
         })
     }
 
-    fn receive(&self, stream: Accepted, from: SocketAddr, silence: Silence) -> Guest {
+    fn admit(&self, stream: Accepted, from: SocketAddr, idle_timer: IdleTimer) -> Connection {
         self.0.open.inc();
-        let visitor =
-            Visitor { address: from, admission: self.clone(), place: Arc::default(), shown: Arc::default() };
-        let end = if visitor.takes_place() { None } else { Some(self.wait(&visitor)) };
-        let among_few = Arc::clone(&self.0.few).try_acquire_owned().ok();
-        Guest { stream, silence, among_few, visitor, end }
+        let info =
+            ConnectionInfo { address: from, admission: self.clone(), slot: Arc::default(), peer: Arc::default() };
+        let evict = if info.try_acquire_slot() { None } else { Some(self.add_pending(&info)) };
+        let below_crowd_permit = Arc::clone(&self.0.below_crowd).try_acquire_owned().ok();
+        Connection { stream, idle_timer, below_crowd_permit, info, evict }
     }
 
-    /// Lets a connection wait for what it turns out to be, in the place of the oldest if need be.
-    fn wait(&self, visitor: &Visitor) -> oneshot::Receiver<()> {
-        self.say(|| {
+    /// Registers a pending connection, and evicts the oldest if there are too many.
+    fn add_pending(&self, info: &ConnectionInfo) -> oneshot::Receiver<()> {
+        self.warn_throttled(|| {
             format!(
                 "clients have all {} connections that this node serves: others are refused",
-                self.0.places_max
+                self.0.slots_max
             )
         });
-        let (end, ended) = oneshot::channel();
-        let mut newcomers = self.0.newcomers.lock().expect("no holder of this lock panics");
-        // A sender that is dropped ends nothing.
-        newcomers.retain(|other| other.still_waits() && !other.end.is_closed());
-        if newcomers.len() >= self.0.newcomers_max {
-            // One that is gone by itself needs no end.
-            let _ = newcomers.remove(0).end.send(());
+        let (evict, evicted) = oneshot::channel();
+        let mut pending = self.0.pending.lock().expect("no holder of this lock panics");
+        // Dropping a sender does not evict its connection.
+        pending.retain(|other| other.is_pending() && !other.evict.is_closed());
+        if pending.len() >= self.0.pending_max {
+            // The connection may have closed already.
+            let _ = pending.remove(0).evict.send(());
         }
-        newcomers.push(Newcomer { place: Arc::downgrade(&visitor.place), end });
-        ended
+        pending.push(PendingConnection { slot: Arc::downgrade(&info.slot), evict });
+        evicted
     }
 
-    /// Says something about connections, unless that was done a moment ago.
-    fn say(&self, what: impl FnOnce() -> String) {
-        let mut said = self.0.said.lock().expect("no holder of this lock panics");
-        if said.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
-            *said = Some(Instant::now());
+    /// Logs a warning, at most once per `WARN_INTERVAL`.
+    fn warn_throttled(&self, what: impl FnOnce() -> String) {
+        let mut last_warning = self.0.last_warning.lock().expect("no holder of this lock panics");
+        if last_warning.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
+            *last_warning = Some(Instant::now());
             tracing::warn!("{}", what());
         }
     }
 }
 
-/// What each request knows of its connection.
+/// The connection's state, attached to each of its requests.
 #[derive(Clone, Debug)]
-pub(crate) struct Visitor {
+pub(crate) struct ConnectionInfo {
     pub(super) address: SocketAddr,
     admission: Admission,
-    place: Arc<OnceLock<Place>>,
-    shown: Arc<Shown>,
+    slot: Arc<OnceLock<Slot>>,
+    peer: Arc<PeerState>,
 }
 
-/// What the other side has shown of itself.
+/// What is known about the peer.
 #[derive(Debug, Default)]
-struct Shown {
-    asker: OnceLock<Asker>,
-    /// Whom its certificate was made for.
-    holder: OnceLock<Holder>,
-    /// What services remember of it.
+struct PeerState {
+    peer_kind: OnceLock<PeerKind>,
+    /// The identity in its certificate.
+    identity: OnceLock<ClientIdentity>,
+    /// Per-connection state of the services.
     state: Mutex<http::Extensions>,
 }
 
 /// The value of a type that all requests of a connection share. It is dropped with the connection.
 pub fn connection_state<T: Default + Send + Sync + 'static>(request: &http::Extensions) -> Arc<T> {
-    let Some(visitor) = request.get::<Visitor>() else { return Arc::default() };
+    let Some(info) = request.get::<ConnectionInfo>() else { return Arc::default() };
     Arc::clone(
-        visitor.shown.state.lock().expect("no holder of this lock panics").get_or_insert_default::<Arc<T>>(),
+        info.peer.state.lock().expect("no holder of this lock panics").get_or_insert_default::<Arc<T>>(),
     )
 }
 
-/// Tells a request's connection that it is in use.
-pub(super) fn note<B>(request: http::Request<B>) -> http::Request<B> {
-    if let Some(visitor) = request.extensions().get::<Visitor>() {
-        visitor
-            .shown
-            .asker
-            .get_or_init(|| if is_of_member(&request) { Asker::Member } else { Asker::Client });
+/// Records whether the connection's first request came from a member or a client.
+pub(super) fn record_peer_kind<B>(request: http::Request<B>) -> http::Request<B> {
+    if let Some(info) = request.extensions().get::<ConnectionInfo>() {
+        info
+            .peer
+            .peer_kind
+            .get_or_init(|| if is_from_member(&request) { PeerKind::Member } else { PeerKind::Client });
     }
     request
 }
 
-/// The user whose certificate the client of a gRPC call has shown.
+/// The user that the client certificate of a gRPC call names.
 pub fn certified_user(call: &http::request::Parts) -> Option<&str> {
-    let Holder::User(user) = call.extensions.get::<Visitor>()?.shown.holder.get()? else { return None };
-    // A browser shows its certificate for strange pages too, but does not let them send this type.
+    let ClientIdentity::User(user) = call.extensions.get::<ConnectionInfo>()?.peer.identity.get()? else { return None };
+    // A browser also presents its certificate for cross-site requests, but those cannot have this content type.
     call.headers.get(http::header::CONTENT_TYPE)?.as_bytes().starts_with(b"application/grpc").then_some(user)
 }
 
-/// Whether the certificate of a request's connection says that it is no node's.
+/// Whether the connection's certificate is marked as a client's, and so is not a node's.
 pub fn is_certified_client(request: &http::Extensions) -> bool {
-    request.get::<Visitor>().is_some_and(|visitor| visitor.shown.holder.get().is_some())
+    request.get::<ConnectionInfo>().is_some_and(|info| info.peer.identity.get().is_some())
 }
 
-impl Visitor {
-    /// Whether the connection has a place, or gets one of those that are free.
-    pub(crate) fn takes_place(&self) -> bool {
-        if self.place.get().is_some() {
+impl ConnectionInfo {
+    /// Returns true if the connection has a slot or can take a free one.
+    pub(crate) fn try_acquire_slot(&self) -> bool {
+        if self.slot.get().is_some() {
             return true;
         }
-        let permit = Arc::clone(&self.admission.0.places).try_acquire_owned();
+        let permit = Arc::clone(&self.admission.0.slots).try_acquire_owned();
         // Another request of the connection may have been faster.
         permit.is_ok_and(|_permit| {
-            let _ = self.place.set(Place::OfClients { _permit });
+            let _ = self.slot.set(Slot::Client { _permit });
             true
         })
     }
 
-    /// Another member made a call on the connection: it stays, however many clients there are.
-    pub(crate) fn is_member(&self) {
-        if self.shown.holder.get().is_none() {
-            let _ = self.place.set(Place::OfMember);
+    /// Admits a member's connection regardless of the number of clients.
+    pub(crate) fn admit_as_member(&self) {
+        if self.peer.identity.get().is_none() {
+            let _ = self.slot.set(Slot::Member);
         }
     }
 }
 
 /// A connection that was accepted.
-pub(super) struct Guest {
+pub(super) struct Connection {
     stream: Accepted,
-    silence: Silence,
-    among_few: Option<OwnedSemaphorePermit>,
-    visitor: Visitor,
-    /// Completes where a newcomer has to leave.
-    end: Option<oneshot::Receiver<()>>,
+    idle_timer: IdleTimer,
+    below_crowd_permit: Option<OwnedSemaphorePermit>,
+    info: ConnectionInfo,
+    /// Completes when this pending connection is evicted.
+    evict: Option<oneshot::Receiver<()>>,
 }
 
-impl Guest {
-    /// Whether there were many others when it came.
-    pub(super) fn is_of_crowd(&self) -> bool {
-        self.among_few.is_none()
+impl Connection {
+    /// Whether `CROWD_THRESHOLD` connections were open when this one arrived.
+    pub(super) fn is_in_crowd(&self) -> bool {
+        self.below_crowd_permit.is_none()
     }
 
     fn socket(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Pin<&mut dyn Socket>>> {
-        self.stream.poll_open(context, &self.visitor.shown.holder)
+        self.stream.poll_open(context, &self.info.peer.identity)
     }
 }
 
-impl Drop for Guest {
+impl Drop for Connection {
     fn drop(&mut self) {
-        self.visitor.admission.0.open.dec();
-        if self.visitor.place.get().is_none() {
-            self.visitor.admission.0.refused.inc();
+        self.info.admission.0.open.dec();
+        if self.info.slot.get().is_none() {
+            self.info.admission.0.refused.inc();
         }
     }
 }
 
-impl Connected for Guest {
-    type ConnectInfo = Visitor;
+impl Connected for Connection {
+    type ConnectInfo = ConnectionInfo;
 
-    fn connect_info(&self) -> Visitor {
-        self.visitor.clone()
+    fn connect_info(&self) -> ConnectionInfo {
+        self.info.clone()
     }
 }
 
-impl AsyncRead for Guest {
+impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Some(end) = &mut self.end
-            && let Poll::Ready(ended) = Pin::new(end).poll(context)
+        if let Some(evict) = &mut self.evict
+            && let Poll::Ready(evicted) = Pin::new(evict).poll(context)
         {
-            self.end = None;
-            // Its first call may have come just now.
-            if ended.is_ok() && self.visitor.place.get().is_none() {
+            self.evict = None;
+            // Its first call may just have acquired a slot.
+            if evicted.is_ok() && self.info.slot.get().is_none() {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
             }
         }
@@ -305,10 +304,10 @@ impl AsyncRead for Guest {
             Poll::Ready(socket) => socket.poll_read(context, into),
             Poll::Pending => Poll::Pending,
         };
-        let Self { silence, visitor, stream, .. } = &mut *self;
+        let Self { idle_timer, info, stream, .. } = &mut *self;
         if read.is_ready() {
-            silence.heard(&into.filled()[before..]);
-        } else if silence.is_too_long(context, visitor.shown.asker.get().copied()) {
+            idle_timer.on_read(&into.filled()[before..]);
+        } else if idle_timer.has_expired(context, info.peer.peer_kind.get().copied()) {
             *stream = Accepted::Ended;
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
@@ -316,7 +315,7 @@ impl AsyncRead for Guest {
     }
 }
 
-impl AsyncWrite for Guest {
+impl AsyncWrite for Connection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -351,24 +350,24 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_place_that_was_taken_late_is_given_back_with_the_connection() {
-        let admission = Admission::with_places(1, 4, Counter::default(), Gauge::default());
+    async fn a_slot_acquired_late_is_released_with_the_connection() {
+        let admission = Admission::with_slots(1, 4, Counter::default(), Gauge::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let connect = async || {
             let _client = tokio::net::TcpStream::connect(address).await.unwrap();
-            admission.receive(
+            admission.admit(
                 Accepted::new(listener.accept().await.unwrap().0, None),
                 address,
-                Silence::new(SAY_AGAIN),
+                IdleTimer::new(WARN_INTERVAL),
             )
         };
         let first = connect().await;
         let second = connect().await;
-        assert!(!second.visitor.takes_place());
+        assert!(!second.info.try_acquire_slot());
         drop(first);
-        assert!(second.visitor.takes_place());
+        assert!(second.info.try_acquire_slot());
         drop(second);
-        assert!(connect().await.visitor.place.get().is_some());
+        assert!(connect().await.info.slot.get().is_some());
     }
 }

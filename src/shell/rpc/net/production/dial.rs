@@ -17,7 +17,7 @@ use tonic::{
 };
 use tower::{Service, ServiceExt as _};
 
-use super::{gathering::Gathering, socket::Socket};
+use super::{coalescing::CoalescingWriter, socket::Socket};
 use crate::net::{
     path::Path,
     tls::{Tls, server_name},
@@ -25,18 +25,18 @@ use crate::net::{
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long things may take on a connection.
+/// Connection timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// Until it has come about.
+    /// The timeout for establishing a connection.
     pub connect: Duration,
-    /// Between two pings on a silent connection.
+    /// The interval between pings on an idle connection.
     pub keep_alive_interval: Duration,
-    /// Until that sign.
+    /// The timeout for a ping's reply.
     pub keep_alive_timeout: Duration,
 }
 
-/// How to reach a node: connects at once, or when first used.
+/// A configured endpoint that connects eagerly or on first use.
 #[derive(Debug)]
 pub struct Dial {
     endpoint: Endpoint,
@@ -103,8 +103,8 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Gathering<Box<dyn Socket>>>;
-    /// By this type callers know that nothing was sent.
+    type Response = TokioIo<CoalescingWriter<Box<dyn Socket>>>;
+    /// This type tells callers that nothing was sent.
     type Error = ConnectError;
     type Future = BoxFuture<'static, Result<Self::Response, ConnectError>>;
 
@@ -114,6 +114,6 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = self.clone().connect(uri);
-        Box::pin(async move { connecting.await.map(Gathering::new).map(TokioIo::new).map_err(ConnectError) })
+        Box::pin(async move { connecting.await.map(CoalescingWriter::new).map(TokioIo::new).map_err(ConnectError) })
     }
 }

@@ -1,9 +1,9 @@
-//! Sockets, and tonic's own server over them.
+//! The production transport: real sockets and tonic's server.
 
 mod admission;
 mod dial;
-mod gathering;
-mod silence;
+mod coalescing;
+mod idle_timer;
 mod socket;
 
 use std::{
@@ -30,14 +30,14 @@ use tower::{
 };
 
 use self::{
-    admission::{Admission, Guest},
-    gathering::Gathering,
+    admission::{Admission, Connection},
+    coalescing::CoalescingWriter,
 };
 use crate::{
     net::{
         serve::{
-            BUSY_PATH, CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, check_entry,
-            code_refusal,
+            BUSY_PATH, CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, filter_request,
+            add_error_code,
         },
         tls::{Tls, error_chain},
     },
@@ -45,7 +45,7 @@ use crate::{
     wire::errors,
 };
 
-pub(crate) use self::admission::Visitor;
+pub(crate) use self::admission::ConnectionInfo;
 pub use self::{
     admission::{certified_user, connection_state, is_certified_client},
     dial::{Dial, Timing, connect_plain, dial},
@@ -53,15 +53,14 @@ pub use self::{
 };
 pub(crate) use tokio::net::TcpListener;
 
-/// A crowd is pinged so many times less often, and has so many times as long to answer: thousands of pings a second would
-/// take the processor from those who work.
-const CROWD_INTERVALS: u32 = 30;
-const CROWD_TIMEOUTS: u32 = 10;
+/// Factors for the ping interval and timeout of crowd connections. Thousands of pings a second would take CPU time from requests.
+const CROWD_INTERVAL_FACTOR: u32 = 30;
+const CROWD_TIMEOUT_FACTOR: u32 = 10;
 
-/// Answers calls until `shutdown` is done, then lets those under way finish.
+/// Serves calls until `shutdown` completes, then drains those in flight.
 ///
 /// # Errors
-/// Where the listener fails.
+/// If the listener fails.
 pub(crate) async fn serve(
     Listener { listener, address, refused, open }: Listener,
     routes: Routes,
@@ -76,41 +75,41 @@ pub(crate) async fn serve(
     let ((to_few, few), (to_crowd, crowd)) = (mpsc::channel(1), mpsc::channel(1));
     let accepting = async move {
         let mut incoming = pin!(incoming.take_until(shutdown));
-        while let Some(guest) = incoming.next().await {
-            let to = if guest.is_of_crowd() { &to_crowd } else { &to_few };
-            // A server that has ended tells why.
-            let _ = to.send(Ok(Gathering::new(guest))).await;
+        while let Some(connection) = incoming.next().await {
+            let to = if connection.is_in_crowd() { &to_crowd } else { &to_few };
+            // If the server has stopped, its own future reports why.
+            let _ = to.send(Ok(CoalescingWriter::new(connection))).await;
         }
         Ok(())
     };
     let routes: Routes =
         routes.into_axum_router().route_service(BUSY_PATH, service_fn(async |_| busy())).into();
-    let seldom = (interval.saturating_mul(CROWD_INTERVALS), timeout.saturating_mul(CROWD_TIMEOUTS));
+    let crowd_timing = (interval.saturating_mul(CROWD_INTERVAL_FACTOR), timeout.saturating_mul(CROWD_TIMEOUT_FACTOR));
     let served = tokio::try_join!(
         accepting,
-        answer(few, routes.clone(), (interval, timeout)),
-        answer(crowd, routes, seldom)
+        serve_connections(few, routes.clone(), (interval, timeout)),
+        serve_connections(crowd, routes, crowd_timing)
     );
     served.map(drop).map_err(|error| ServeError::Ended { address, problem: error_chain(&error) })
 }
 
-/// Serves connections until no more can come, then lets the calls under way finish. A server pings all of them alike.
-async fn answer(
-    guests: mpsc::Receiver<io::Result<Gathering<Guest>>>,
+/// Serves connections until the channel closes, then drains them. A tonic server has one ping setting for all its connections.
+async fn serve_connections(
+    connections: mpsc::Receiver<io::Result<CoalescingWriter<Connection>>>,
     routes: Routes,
     (ping_interval, ping_timeout): (Duration, Duration),
 ) -> Result<(), Error> {
     let mut server = Server::builder()
-        // Whoever scrapes the figures speaks no gRPC.
+        // Metrics scrapers use HTTP/1.
         .accept_http1(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(ping_interval))
         .http2_keepalive_timeout(Some(ping_timeout))
-        .layer(MapRequestLayer::new(|request| check_entry(admission::note(request))))
-        .layer(MapResponseLayer::new(code_refusal));
-    // Without a signal, even one that never comes, it would not wait for its connections.
-    server.add_routes(routes).serve_with_incoming_shutdown(ReceiverStream::new(guests), pending()).await
+        .layer(MapRequestLayer::new(|request| filter_request(admission::record_peer_kind(request))))
+        .layer(MapResponseLayer::new(add_error_code));
+    // tonic drains its connections only if it has a shutdown signal, even one that never fires.
+    server.add_routes(routes).serve_with_incoming_shutdown(ReceiverStream::new(connections), pending()).await
 }
 
 /// Whether a request's connection comes from a loopback address.
@@ -120,7 +119,7 @@ pub fn is_from_loopback(request: &tonic::Extensions) -> bool {
 
 /// Where a request comes from.
 pub fn client_address(request: &tonic::Extensions) -> Option<std::net::SocketAddr> {
-    request.get::<Visitor>().map(|visitor| visitor.address)
+    request.get::<ConnectionInfo>().map(|info| info.address)
 }
 
 fn busy() -> Result<tonic::codegen::http::Response<String>, Infallible> {
@@ -128,10 +127,10 @@ fn busy() -> Result<tonic::codegen::http::Response<String>, Infallible> {
     Ok(errors::status(&error).into_http())
 }
 
-/// Makes a call that both sides give up after `deadline`.
+/// Makes a call with a deadline that both sides enforce.
 ///
 /// # Errors
-/// What the other side answered, or that it did not in time.
+/// The peer's error, or a timeout.
 pub async fn within<M, A, F: Future<Output = Result<Response<A>, Status>>>(
     deadline: Duration,
     message: M,

@@ -16,23 +16,23 @@ use tokio_rustls::Accept;
 
 use crate::net::tls::{
     Tls,
-    certificate::{self, Holder},
+    certificate::{self, ClientIdentity},
 };
 
-/// Connections that the system keeps until they are accepted, if it allows as many.
+/// The listen backlog, which the OS may cap.
 const BACKLOG: i32 = 4096;
 
 /// A socket, with or without TLS.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
-/// Lets thousands connect at the same moment. Whoever finds the queue full waits a second, other members too.
+/// Raises the backlog for bursts of connections. A full backlog delays every connection attempt by a second, those of members too.
 pub fn lengthen_queue(listener: &TcpListener) {
-    // Where it fails the queue is as long as before.
+    // On failure the old backlog stays in effect.
     let _ = SockRef::from(listener).listen(BACKLOG);
 }
 
-/// A connection that was accepted. Its own task does the handshake, at the first use.
+/// An accepted connection. The TLS handshake runs on the connection's own task, at first use.
 pub(super) enum Accepted {
     Handshake(Box<Accept<TcpStream>>),
     Open(Box<dyn Socket>),
@@ -41,7 +41,7 @@ pub(super) enum Accepted {
 
 impl Accepted {
     pub(super) fn new(stream: TcpStream, tls: Option<&Tls>) -> Self {
-        // Where it fails the connection is as good as before, or broken.
+        // On failure the connection still works, or was broken anyway.
         let _ = stream.set_nodelay(true);
         match tls {
             Some(tls) => Self::Handshake(Box::new(tls.acceptor().accept(stream))),
@@ -49,19 +49,19 @@ impl Accepted {
         }
     }
 
-    /// The socket, after the handshake. `holder` is told whom the client's certificate was made for.
+    /// Completes the handshake and returns the socket. Stores the client certificate's identity in `identity`.
     pub(super) fn poll_open(
         &mut self,
         context: &mut Context<'_>,
-        holder: &OnceLock<Holder>,
+        identity: &OnceLock<ClientIdentity>,
     ) -> Poll<io::Result<Pin<&mut dyn Socket>>> {
         if let Self::Handshake(handshake) = self {
             let ended = ready!(Pin::new(handshake).poll(context));
             *self = Self::Ended;
             let stream = ended?;
-            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-            if let Some(named) = shown.and_then(|shown| certificate::holder(shown)) {
-                holder.get_or_init(|| named);
+            let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            if let Some(named) = presented.and_then(|presented| certificate::client_identity(presented)) {
+                identity.get_or_init(|| named);
             }
             *self = Self::Open(Box::new(stream));
         }

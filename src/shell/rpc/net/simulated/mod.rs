@@ -42,7 +42,7 @@ use self::stream::Watched;
 use crate::{
     net::{
         path::Path,
-        serve::{CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, code_refusal},
+        serve::{CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, add_error_code},
         tls::Tls,
     },
     types::config::NetworkTuning,
@@ -50,28 +50,28 @@ use crate::{
 
 pub use kotoba_runtime::Connection as Socket;
 
-/// How to reach a node: connects at once, or when first used.
+/// A configured endpoint that connects eagerly or on first use.
 #[derive(Clone, Debug)]
 pub struct Dial {
     endpoint: Endpoint,
     connector: Connector,
 }
 
-/// How long things may take on a connection.
+/// Connection timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// Until it has come about.
+    /// The timeout for establishing a connection.
     pub connect: Duration,
-    /// Between two pings on a silent connection.
+    /// The interval between pings on an idle connection.
     pub keep_alive_interval: Duration,
-    /// Until that sign.
+    /// The timeout for a ping's reply.
     pub keep_alive_timeout: Duration,
 }
 
-/// An endpoint with its time-outs and certificates. A handshake that hangs is given up as a silent connection.
+/// An endpoint with its timeouts and certificates. The idle timeout also ends a handshake that hangs.
 pub fn dial(mut endpoint: Endpoint, timing: Timing, tls: Option<&Tls>) -> Result<Dial, Error> {
-    if let Some(sides) = tls.map(Tls::current) {
-        let [cert, key, authority] = &sides.files;
+    if let Some(configs) = tls.map(Tls::current) {
+        let [cert, key, authority] = &configs.files;
         let config = ClientTlsConfig::new().identity(Identity::from_pem(&cert.bytes, &key.bytes));
         endpoint = endpoint.tls_config(config.ca_certificate(Certificate::from_pem(&authority.bytes)))?;
     }
@@ -98,20 +98,20 @@ impl Dial {
     }
 }
 
-/// Simulated clients have no certificates of users.
+/// Simulated clients have no user certificates.
 pub fn certified_user(_call: &http::request::Parts) -> Option<&str> {
     None
 }
 
-/// Nor any that differ from those of nodes.
+/// Simulated clients use node certificates.
 pub fn is_certified_client(_request: &http::Extensions) -> bool {
     false
 }
 
-/// Makes a call that this side gives up after `deadline`.
+/// Makes a call with a deadline that only this side enforces.
 ///
 /// # Errors
-/// What the other side answered, or that it did not in time.
+/// The peer's error, or a timeout.
 pub async fn within<M, A, F: Future<Output = Result<Response<A>, Status>>>(
     deadline: Duration,
     message: M,
@@ -123,7 +123,7 @@ pub async fn within<M, A, F: Future<Output = Result<Response<A>, Status>>>(
     }
 }
 
-/// Spawns what hyper and tonic want to run beside a connection.
+/// The executor for the background tasks of hyper and tonic.
 #[derive(Clone, Copy, Debug)]
 struct Tasks;
 
@@ -133,7 +133,7 @@ impl<F: Future<Output: Send> + Send + 'static> Executor<F> for Tasks {
     }
 }
 
-/// hyper's timers by the simulator's clock.
+/// hyper's timers, on the simulated clock.
 #[derive(Clone, Copy, Debug)]
 struct Timers;
 
@@ -211,10 +211,10 @@ impl TcpListener {
     }
 }
 
-/// Answers calls until `shutdown` is done, then lets those under way finish.
+/// Serves calls until `shutdown` completes, then drains those in flight.
 ///
 /// # Errors
-/// Where the listener fails.
+/// If the listener fails.
 pub(crate) async fn serve(
     Listener { mut listener, address, .. }: Listener,
     routes: Routes,
@@ -251,17 +251,17 @@ async fn serve_one(
     stopping: watch::Receiver<()>,
 ) {
     let accepted = Watched::new(accepted, None);
-    // A client that breaks off or speaks nonsense is its own problem.
+    // A client's disconnect or protocol error affects only its connection.
     let _ = match tls {
-        None => converse(accepted, routes, &network, stopping).await,
+        None => serve_http2(accepted, routes, &network, stopping).await,
         Some(tls) => match timeout(network.connect_timeout * 5, tls.accept(accepted)).await {
-            Ok(Ok(accepted)) => converse(accepted, routes, &network, stopping).await,
+            Ok(Ok(accepted)) => serve_http2(accepted, routes, &network, stopping).await,
             Ok(Err(_)) | Err(_) => return,
         },
     };
 }
 
-async fn converse(
+async fn serve_http2(
     io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     routes: Routes,
     network: &NetworkTuning,
@@ -272,9 +272,9 @@ async fn converse(
         async move {
             host().overheard("call", request.uri().path().as_bytes());
             let is_opaque = request.uri().path().ends_with("/Tunnel");
-            let request = request.map(|body| Overheard { body, what: "asked", is_opaque });
-            let response = code_refusal(routes.call(request).await?);
-            Ok::<_, Infallible>(response.map(|body| Overheard { body, what: "answered", is_opaque }))
+            let request = request.map(|body| TracedBody { body, what: "asked", is_opaque });
+            let response = add_error_code(routes.call(request).await?);
+            Ok::<_, Infallible>(response.map(|body| TracedBody { body, what: "answered", is_opaque }))
         }
     });
     let mut settings = http2::Builder::new(Tasks);
@@ -294,15 +294,15 @@ async fn converse(
     connection.await
 }
 
-/// A body whose messages the host hears as they pass.
-struct Overheard<B> {
+/// A body that reports its frames to the simulator.
+struct TracedBody<B> {
     body: B,
     what: &'static str,
-    /// A tunnel carries TLS records, whose keys are really random. Its messages are heard at its far end.
+    /// A tunnel carries TLS records with nondeterministic keys, so only their length is reported. The far end reports its messages.
     is_opaque: bool,
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for Overheard<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for TracedBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 

@@ -1,4 +1,4 @@
-//! A connection as the transport sees it.
+//! Adapts a simulated connection to the transport.
 
 use std::{
     future::Future as _,
@@ -14,43 +14,42 @@ use tokio::{
     time::{Sleep, sleep_until},
 };
 
-/// A connection that flushes only what was written, and breaks where nothing is heard for too long.
+/// A connection that skips empty flushes, and fails after an idle timeout.
 ///
-/// The transport's own keep-alive runs by the operating system's timers where this side dialled.
-/// The other side pings by the simulator's clock, so that a healthy connection is never
-/// silent for long.
+/// On the dialling side, the transport's keep-alive uses the OS's timers. The other side pings on the simulated clock, so a healthy
+/// connection is never idle for long.
 pub(super) struct Watched {
     inner: Box<dyn Connection>,
     unflushed: bool,
-    patience: Option<Patience>,
+    idle_timeout: Option<IdleTimeout>,
 }
 
-struct Patience {
+struct IdleTimeout {
     limit: Duration,
-    heard: Instant,
+    last_read: Instant,
     timer: Pin<Box<Sleep>>,
-    /// Whom the timer wakes, as long as it has not.
+    /// The waker that is registered with the timer, until it fires.
     waker: Option<Waker>,
 }
 
 impl Watched {
     pub(super) fn new(inner: Box<dyn Connection>, limit: Option<Duration>) -> Self {
         let now = tokio::time::Instant::now();
-        let patience = limit.map(|limit| Patience {
+        let idle_timeout = limit.map(|limit| IdleTimeout {
             limit,
-            heard: now,
+            last_read: now,
             timer: Box::pin(sleep_until(now + limit)),
             waker: None,
         });
-        Self { inner, unflushed: false, patience }
+        Self { inner, unflushed: false, idle_timeout }
     }
 }
 
-impl Patience {
-    /// Ready where nothing was heard for too long.
+impl IdleTimeout {
+    /// Ready once the idle timeout has expired.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         loop {
-            // A timer that was asked is not asked again: each time costs the simulator one more.
+            // Avoid polling a registered timer again: each poll creates another timer in the simulator.
             if self.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker()))
                 && !self.timer.is_elapsed()
             {
@@ -60,7 +59,7 @@ impl Patience {
                 self.waker = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            let until = self.heard + self.limit;
+            let until = self.last_read + self.limit;
             if tokio::time::Instant::now() >= until {
                 return Poll::Ready(());
             }
@@ -77,12 +76,12 @@ impl AsyncRead for Watched {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let read = Pin::new(&mut *self.inner).poll_read(context, into);
-        let Some(patience) = &mut self.patience else { return read };
+        let Some(idle_timeout) = &mut self.idle_timeout else { return read };
         if read.is_ready() {
-            patience.heard = tokio::time::Instant::now();
+            idle_timeout.last_read = tokio::time::Instant::now();
             return read;
         }
-        ready!(patience.poll(context));
+        ready!(idle_timeout.poll(context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }

@@ -1,4 +1,4 @@
-//! What a certificate says of itself (RFC 5280, section 4.1). Whether that is true is for rustls to find out.
+//! Parses X.509 certificate fields (RFC 5280, section 4.1). Verification is left to rustls.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -6,10 +6,10 @@ use kotoba_runtime::clock;
 
 /// The organisational unit of a certificate whose common name is that of a user.
 pub const USERS_UNIT: &str = "KotobaDB users";
-/// That of a certificate for any other client.
+/// The organisational unit of any other client certificate.
 pub const CLIENTS_UNIT: &str = "KotobaDB clients";
 
-/// Places among the signed fields, behind the version.
+/// Positions in `TBSCertificate`, after the version.
 const VALIDITY: usize = 3;
 const SUBJECT: usize = 4;
 /// The tag of the version, which the oldest certificates lack.
@@ -35,7 +35,7 @@ impl Validity {
         Some(Self { from: seconds(times.first()?)?, until: seconds(times.get(1)?)? })
     }
 
-    /// Why it is not valid now, as the end of a sentence.
+    /// Why the certificate is not valid now, as the end of a sentence.
     pub(super) fn problem(self) -> Option<String> {
         let now = clock::time_of_day().as_secs();
         if now < self.from {
@@ -47,7 +47,7 @@ impl Validity {
         (now > self.until).then(|| format!("expired at {}", date(self.until)))
     }
 
-    /// The same, or that the last tenth of its time has begun.
+    /// Like `problem`, but also warns in the last tenth of the validity period.
     pub(super) fn warning(self) -> Option<String> {
         let left = self.until.saturating_sub(clock::time_of_day().as_secs());
         let is_late = left < self.until.saturating_sub(self.from) / 10;
@@ -59,17 +59,17 @@ pub fn date(seconds: u64) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
 }
 
-/// Whom a certificate was made for that is no node's.
+/// The subject of a client certificate.
 #[derive(Debug)]
 #[cfg_attr(madsim, allow(dead_code, reason = "simulated clients have the certificates of nodes"))]
-pub(crate) enum Holder {
+pub(crate) enum ClientIdentity {
     Client,
     User(String),
 }
 
-/// `None` where it does not say, and may be a node's.
+/// `None` if the certificate is not marked as a client's, and so may be a node's.
 #[cfg_attr(madsim, expect(dead_code, reason = "simulated clients have the certificates of nodes"))]
-pub(crate) fn holder(certificate: &[u8]) -> Option<Holder> {
+pub(crate) fn client_identity(certificate: &[u8]) -> Option<ClientIdentity> {
     let parts = items(&field(certificate, SUBJECT)?)?;
     let pairs = parts
         .iter()
@@ -82,17 +82,17 @@ pub(crate) fn holder(certificate: &[u8]) -> Option<Holder> {
             value.as_str().filter(|_| *kind.components() == wanted).map(str::to_owned)
         })
     };
-    // Other tools name several units.
+    // Certificates from other tools may have several units.
     attributes(UNIT).find_map(|unit| match unit.as_str() {
-        USERS_UNIT => Some(attributes(COMMON_NAME).next().map_or(Holder::Client, Holder::User)),
-        CLIENTS_UNIT => Some(Holder::Client),
+        USERS_UNIT => Some(attributes(COMMON_NAME).next().map_or(ClientIdentity::Client, ClientIdentity::User)),
+        CLIENTS_UNIT => Some(ClientIdentity::Client),
         _ => None,
     })
 }
 
-fn field(certificate: &[u8], place: usize) -> Option<Vec<u8>> {
+fn field(certificate: &[u8], position: usize) -> Option<Vec<u8>> {
     let signed = items(items(certificate)?.first()?)?;
-    signed.into_iter().skip_while(|field| field.first() == Some(&VERSION_TAG)).nth(place)
+    signed.into_iter().skip_while(|field| field.first() == Some(&VERSION_TAG)).nth(position)
 }
 
 fn items(sequence: &[u8]) -> Option<Vec<Vec<u8>>> {
@@ -108,13 +108,13 @@ mod tests {
         let mut params = rcgen::CertificateParams::default();
         params.distinguished_name.push(rcgen::DnType::CustomDnType(UNIT.to_vec()), "Engineering");
         let key = rcgen::KeyPair::generate().unwrap();
-        assert!(holder(params.self_signed(&key).unwrap().der()).is_none());
+        assert!(client_identity(params.self_signed(&key).unwrap().der()).is_none());
         params.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, CLIENTS_UNIT);
-        assert!(matches!(holder(params.self_signed(&key).unwrap().der()), Some(Holder::Client)));
+        assert!(matches!(client_identity(params.self_signed(&key).unwrap().der()), Some(ClientIdentity::Client)));
     }
 
     #[test]
-    fn the_last_tenth_of_a_life_is_warned_of() {
+    fn warns_in_the_last_tenth_of_the_validity_period() {
         let on_day = |day: u64| {
             let from = clock::time_of_day().as_secs() - day * 86_400;
             Validity { from, until: from + 100 * 86_400 }.warning().unwrap_or_default()

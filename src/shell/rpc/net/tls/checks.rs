@@ -1,4 +1,4 @@
-//! What the other side would refuse in a handshake is refused when the files are read, with the reason.
+//! Validates certificates when they are loaded, to report with a reason what a peer would reject in the handshake.
 
 use std::sync::Arc;
 
@@ -13,13 +13,13 @@ use tokio_rustls::rustls::{
 
 use super::{Pem, TlsError, certificate::Validity};
 
-/// That of the application, where it has chosen one.
+/// The application's crypto provider if it has installed one, or else `ring`.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
 
 impl Pem {
-    /// At least one.
+    /// Fails unless the file has at least one certificate.
     pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.bytes).collect();
         all.ok().filter(|all| !all.is_empty()).ok_or_else(|| self.no_pem())
@@ -29,7 +29,7 @@ impl Pem {
         PrivateKeyDer::from_pem_slice(&self.bytes).map_err(|_| self.no_pem())
     }
 
-    /// Of the first certificate, which has to be valid now.
+    /// The validity period of the first certificate, which must be valid now.
     pub(super) fn validity(&self) -> Result<Validity, TlsError> {
         self.valid_now(Validity::of(&self.certificates()?[0]))
     }
@@ -56,10 +56,10 @@ impl Pem {
     }
 }
 
-/// The authorities of one file.
+/// The certificate authorities of one file.
 pub struct Trust<'a> {
     file: &'a Pem,
-    /// Of the one that lasts longest.
+    /// The validity period of the authority that expires last.
     pub validity: Validity,
     pub(super) servers: Arc<WebPkiServerVerifier>,
     pub(super) clients: Arc<dyn ClientCertVerifier>,
@@ -79,13 +79,13 @@ impl<'a> Trust<'a> {
         Ok(Self { file, validity, servers, clients })
     }
 
-    /// Whether clients would accept it of a server at `host`. `None`: by whichever name it has.
+    /// Checks that clients would accept `cert` from a server at `host`. `None` accepts any name.
     pub(super) fn check_server(&self, cert: &Pem, host: Option<&ServerName<'_>>) -> Result<(), TlsError> {
         let chain = cert.certificates()?;
         let nowhere = ServerName::from(std::net::Ipv4Addr::UNSPECIFIED);
         match self.servers.verify_server_cert(&chain[0], &chain[1..], host.unwrap_or(&nowhere), &[], now()) {
             Ok(_) => Ok(()),
-            // The name is looked at last.
+            // rustls checks the name last, so all other checks have passed.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => host.map_or(Ok(()), |host| {
@@ -95,7 +95,7 @@ impl<'a> Trust<'a> {
         }
     }
 
-    /// Whether servers would accept it of a client.
+    /// Checks that servers would accept `cert` from a client.
     pub fn check_client(&self, cert: &Pem) -> Result<(), TlsError> {
         let chain = cert.certificates()?;
         let verified = self.clients.verify_client_cert(&chain[0], &chain[1..], now());

@@ -1,38 +1,38 @@
-//! TLS for Neo4j's drivers. Only the node shows a certificate: clients have passwords.
+//! TLS for Neo4j's drivers. Only the node presents a certificate: clients use passwords.
 
 use std::{path::Path, sync::Arc};
 
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 
-use super::{Pem, Tls, TlsError, certificate::Validity, checks::provider, renewed::Renewed};
+use super::{Pem, Tls, TlsError, certificate::Validity, checks::provider, reload::Reloadable};
 
-/// The certificate that drivers are shown. Clones are renewed together.
+/// The certificate that is presented to drivers. Clones share reloads.
 #[derive(Clone)]
 pub struct DriversTls(Source);
 
 #[derive(Clone)]
 enum Source {
     Node(Tls),
-    Own(Arc<Renewed<(TlsAcceptor, Validity), 2>>),
+    Own(Arc<Reloadable<(TlsAcceptor, Validity), 2>>),
 }
 
 impl DriversTls {
-    /// Reads and tries the two files.
+    /// Loads and validates the two files.
     ///
     /// # Errors
-    /// Where one cannot be read or used.
+    /// If one cannot be read or used.
     pub fn load(cert: &Path, key: &Path) -> Result<Self, TlsError> {
         let files = [Pem::read("certificate", cert.into())?, Pem::read("private key", key.into())?];
         let make = |[cert, key]: &[Pem; 2]| Ok((acceptor(cert, key)?, cert.validity()?));
-        Ok(Self(Source::Own(Arc::new(Renewed::new(files, Box::new(make))?))))
+        Ok(Self(Source::Own(Arc::new(Reloadable::new(files, Box::new(make))?))))
     }
 
-    /// Whichever the node shows over gRPC.
+    /// Uses the node's gRPC certificate.
     pub fn of_node(tls: Tls) -> Self {
         Self(Source::Node(tls))
     }
 
-    /// For a new connection.
+    /// The acceptor for a new connection.
     pub fn acceptor(&self) -> TlsAcceptor {
         match &self.0 {
             Source::Node(tls) => tls.current().drivers.clone(),
@@ -46,7 +46,7 @@ impl DriversTls {
         Some(own.current().1.until)
     }
 
-    /// What [`Tls::warnings`] does not say already.
+    /// Warnings in addition to [`Tls::warnings`].
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Source::Own(own) = &self.0 else { return Vec::new() };
         let late = own.current().1.warning().map(|late| format!("the certificate for Bolt {late}: renew it"));

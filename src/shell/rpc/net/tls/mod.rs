@@ -1,14 +1,12 @@
-//! Mutual TLS: every connection, of nodes and of clients, shows a certificate that one authority
-//! signed, or is refused before a byte of gRPC is read.
+//! Mutual TLS. Every node and client presents a certificate from one authority, or is refused before any gRPC data is read.
 //!
-//! A node's certificate must name the host part of the address that others reach it at (as a DNS
-//! name or an IP address), because whoever connects checks that.
+//! A node's certificate must name the host of its advertised address (as a DNS name or an IP address), because clients verify it.
 
 pub mod certificate;
 mod checks;
 #[cfg(not(madsim))]
 pub mod drivers;
-mod renewed;
+mod reload;
 
 use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
 
@@ -23,25 +21,25 @@ use tokio_rustls::{
 use tonic::Status;
 
 #[cfg(not(madsim))]
-pub(crate) use self::renewed::LOOK_INTERVAL;
-use self::{certificate::Validity, checks::provider, renewed::Renewed};
-pub use self::{checks::Trust, renewed::Pem};
+pub(crate) use self::reload::RELOAD_INTERVAL;
+use self::{certificate::Validity, checks::provider, reload::Reloadable};
+pub use self::{checks::Trust, reload::Pem};
 use crate::{net::failure::is_closed, types::config::TlsConfig};
 
 /// Why the three files cannot be used.
 #[derive(Debug, Error)]
 #[doc(hidden)]
 pub enum TlsError {
-    /// One cannot be read.
+    /// A file cannot be read.
     #[error("cannot read the {what} {}: {error}", path.display())]
     Unreadable { what: &'static str, path: PathBuf, error: io::Error },
-    /// One holds no PEM block of the right kind.
+    /// A file has no PEM block of the right kind.
     #[error("{} holds no {what} in PEM form", path.display())]
     NoPem { what: &'static str, path: PathBuf },
-    /// Others would not accept one.
+    /// Peers would reject a certificate.
     #[error("the {what} {} {problem}", path.display())]
     Wrong { what: &'static str, path: PathBuf, problem: String },
-    /// Together they make no TLS side.
+    /// The certificate and the key make no valid TLS configuration.
     #[error("the certificate {} and its key {} cannot be used: {problem}", cert.display(), key.display())]
     Unusable { cert: PathBuf, key: PathBuf, problem: String },
 }
@@ -52,12 +50,12 @@ impl From<TlsError> for ClusterError {
     }
 }
 
-/// The certificates of this side, as their files have them. Clones are renewed together.
+/// This side's certificates, reloaded when their files change. Clones share reloads.
 #[derive(Clone)]
-pub struct Tls(Arc<Renewed<Sides, 3>>);
+pub struct Tls(Arc<Reloadable<TlsConfigs, 3>>);
 
-/// What is made of certificate, key and authority.
-pub(super) struct Sides {
+/// The rustls configurations that are built from certificate, key and authority.
+pub(super) struct TlsConfigs {
     server: TlsAcceptor,
     #[cfg_attr(madsim, expect(dead_code, reason = "simulated connections are tonic's, made of the files"))]
     pub(super) client: Arc<ClientConfig>,
@@ -76,59 +74,59 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads and tries the three files.
+    /// Loads and validates the three files.
     ///
     /// # Errors
-    /// Where one cannot be read or used.
+    /// If one cannot be read or used.
     pub fn load(config: &TlsConfig) -> Result<Self, TlsError> {
-        Ok(Self(Arc::new(Renewed::new(read(config)?, Box::new(Sides::of))?)))
+        Ok(Self(Arc::new(Reloadable::new(read(config)?, Box::new(TlsConfigs::of))?)))
     }
 
-    /// The same for a node that is reached at `address` (`HOST:PORT`) and calls `peers`.
+    /// Like `load`, for a node that advertises `address` (`HOST:PORT`) and calls `peers`.
     ///
     /// # Errors
-    /// Also where clients or those peers would refuse the certificate.
+    /// Also if clients or those peers would reject the certificate.
     pub fn load_for_node(config: &TlsConfig, address: &str, peers: &[String]) -> Result<Self, TlsError> {
-        let is_anywhere = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
-        let host = address.rsplit_once(':').filter(|_| !is_anywhere).and_then(|(host, _)| server_name(host));
-        let calls = !peers.is_empty();
+        let is_wildcard = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
+        let host = address.rsplit_once(':').filter(|_| !is_wildcard).and_then(|(host, _)| server_name(host));
+        let has_peers = !peers.is_empty();
         let make = move |files: &[Pem; 3]| {
-            let (sides, [cert, _, authority]) = (Sides::of(files)?, files);
+            let (configs, [cert, _, authority]) = (TlsConfigs::of(files)?, files);
             let trust = Trust::of(authority)?;
             trust.check_server(cert, host.as_ref())?;
-            if calls {
+            if has_peers {
                 trust.check_client(cert)?;
             }
-            Ok(sides)
+            Ok(configs)
         };
-        Ok(Self(Arc::new(Renewed::new(read(config)?, Box::new(make))?)))
+        Ok(Self(Arc::new(Reloadable::new(read(config)?, Box::new(make))?)))
     }
 
-    pub(super) fn current(&self) -> Arc<Sides> {
+    pub(super) fn current(&self) -> Arc<TlsConfigs> {
         self.0.current()
     }
 
-    /// Accepts only clients of the authority.
+    /// Accepts only client certificates that the authority signed.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         self.current().server.clone()
     }
 
     /// When the certificate and its authority expire, in seconds since 1970.
     pub(super) fn expiries(&self) -> [(&'static str, u64); 2] {
-        let sides = self.current();
-        [("node", sides.own.until), ("authority", sides.authority.until)]
+        let configs = self.current();
+        [("node", configs.own.until), ("authority", configs.authority.until)]
     }
 
     /// What is about to expire, and why renewed files are not used.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let sides = self.current();
-        let own = sides.own.warning().map(|late| format!("the certificate {late}: renew it"));
-        let authority = sides.authority.warning().map(|late| format!("the authority {late}: replace it"));
+        let configs = self.current();
+        let own = configs.own.warning().map(|late| format!("the certificate {late}: renew it"));
+        let authority = configs.authority.warning().map(|late| format!("the authority {late}: replace it"));
         [own, authority, self.0.refusal()].into_iter().flatten().collect()
     }
 }
 
-impl Sides {
+impl TlsConfigs {
     fn of(files: &[Pem; 3]) -> Result<Self, TlsError> {
         let [cert, key, authority] = files;
         let (own, trust) = (cert.validity()?, Trust::of(authority)?);
@@ -147,7 +145,7 @@ impl Sides {
             .with_client_auth_cert(cert.certificates()?, key.key()?)
             .map_err(unusable)?;
         client.alpn_protocols = vec![b"h2".to_vec()];
-        // A resumed session would not look at the certificates again.
+        // A resumed session would skip certificate verification.
         client.resumption = Resumption::disabled();
         server.session_storage = Arc::new(NoServerSessionStorage {});
         Ok(Self {
@@ -172,7 +170,7 @@ fn read(config: &TlsConfig) -> Result<[Pem; 3], TlsError> {
     ])
 }
 
-/// What a certificate has to name for the host of an address.
+/// The name that a certificate must have for `host`.
 pub fn server_name(host: &str) -> Option<ServerName<'static>> {
     host.trim_matches(['[', ']']).to_owned().try_into().ok()
 }
@@ -184,15 +182,15 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
 
 /// A gRPC status and its causes, in one line. The status's own `Display` is meant for machines.
 pub fn status_chain(status: &Status) -> String {
-    let said = match status.message() {
+    let message = match status.message() {
         "" => status.code().description(),
         message => message,
     };
-    with_causes(said.to_owned(), status)
+    with_causes(message.to_owned(), status)
 }
 
-/// Why a call had no answer. With TLS 1.3 a side whose certificate is refused may see no more of it than a
-/// closed connection, depending on what arrives first.
+/// Describes a transport failure. With TLS 1.3, a side whose certificate is rejected may see only a closed connection, depending on what
+/// arrives first.
 pub fn transport_error_chain(status: &Status, secure: bool) -> String {
     let chain = status_chain(status);
     if secure && is_closed(status) {

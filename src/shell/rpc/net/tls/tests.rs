@@ -30,7 +30,7 @@ fn authority() -> Authority {
     Authority { pem, issuer: Issuer::new(params, key) }
 }
 
-/// The three files of a side whose certificate `by` signed, and who trusts `trusts`.
+/// Writes a certificate signed by `by`, its key, and the certificate of `trusts`.
 fn files(dir: &Path, by: &Authority, trusts: &Authority) -> TlsConfig {
     let key = KeyPair::generate().expect("a key");
     let params = CertificateParams::new(vec!["127.0.0.1".to_owned(), "localhost".to_owned()]).expect("names");
@@ -64,7 +64,7 @@ async fn greet(address: SocketAddr, tls: Option<&Tls>) -> Result<ServingStatus, 
 }
 
 #[tokio::test]
-async fn only_who_shows_a_certificate_of_the_authority_is_answered() {
+async fn only_clients_with_a_trusted_certificate_are_served() {
     let dir = TempDir::new().expect("a temporary directory");
     let (ours, others) = (authority(), authority());
     let load = |config: &TlsConfig| Tls::load(config).expect("loads");

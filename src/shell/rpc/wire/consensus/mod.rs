@@ -1,11 +1,9 @@
-//! Between the core's messages and the wire's.
+//! Conversions between the Raft core's messages and protobuf.
 //!
-//! Outward, nothing is copied: payloads are shared [`Bytes`] from the log to the socket. Inward,
-//! everything is checked before the core sees it, because a remote chose every bit: a message that
-//! is not well formed becomes a [`WireError`], is counted and dropped, and changes nothing. What
-//! the core may rely on afterwards: the entries of an append are as many as its range says, its
-//! term runs ascend, the configurations among them are decoded, and a chunk's bytes match their
-//! checksum and lie inside their snapshot.
+//! Outbound payloads are not copied: they are shared [`Bytes`] from the log to the socket. Inbound messages are untrusted, and are
+//! validated before the core sees them. A malformed one becomes a [`WireError`], and is counted and dropped. The core may then assume that
+//! an append has as many entries as its range says, its term runs ascend, its configurations are decoded, and a chunk matches its checksum
+//! and lies inside its snapshot.
 
 use std::{num::NonZeroU64, time::Duration};
 
@@ -39,34 +37,34 @@ pub use kotoba_storage::wal::EntryKind;
 /// One entry on its way to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WireEntry {
-    /// What it holds.
+    /// The entry's kind.
     pub kind: EntryKind,
     /// Its bytes, as the log holds them.
     pub payload: Bytes,
 }
 
-/// What arrived from a peer in one frame, checked.
+/// The validated contents of one frame from a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InboundFrame {
-    /// Everything but heartbeats and their answers, in the order it was sent.
+    /// All messages except heartbeats and their responses, in the order sent.
     pub messages: Vec<InboundMessage>,
-    /// That the peer lives, with heartbeats and answers to heartbeats.
+    /// The node-level heartbeat, with the groups' heartbeats and responses.
     pub pulse: Option<Pulse>,
 }
 
-/// One message that arrived, and its bytes.
+/// An inbound message and its payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InboundMessage {
     /// The message as the core understands it.
     pub message: GroupMessage,
-    /// The bytes it is about.
+    /// Its payload.
     pub payload: InboundPayload,
 }
 
-/// The bytes a message is about.
+/// The payload of an inbound message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InboundPayload {
-    /// It carries none.
+    /// No payload.
     None,
     /// The entries of an append, in order.
     Entries(Vec<WireEntry>),
@@ -94,10 +92,10 @@ pub enum WireError {
     /// An index or a term that no log reaches: sums with it could overflow.
     #[error("an index or a term is out of range")]
     Number,
-    /// A follower is asked for a promise longer than any may be.
+    /// The requested lease promise exceeds the maximum.
     #[error("a promise is longer than any may be")]
     Promise,
-    /// The payloads are not as many as the range has entries.
+    /// The number of payloads differs from the length of the range.
     #[error("{payloads} payloads for {entries} entries")]
     EntryCount { entries: u64, payloads: usize },
     /// More entries, or more bytes, than one message may have.
@@ -128,8 +126,8 @@ pub enum WireError {
 
 // ------------------------------------------------------------------ outward
 
-/// A message without payload; `None` for one that has its own way: an append
-/// ([`append_to_wire`]), a snapshot chunk ([`chunk_to_wire`]), heartbeats ([`heartbeats_to_wire`]).
+/// Encodes a message without payload. Returns `None` for an append ([`append_to_wire`]), a snapshot chunk ([`chunk_to_wire`]) and
+/// heartbeats ([`heartbeats_to_wire`]).
 pub fn message_to_wire(group: GroupId, message: &Message) -> Option<v1::RaftMessage> {
     use v1::raft_message::Body as Out;
     let body = match &message.body {
@@ -176,8 +174,7 @@ pub fn message_to_wire(group: GroupId, message: &Message) -> Option<v1::RaftMess
 /// An append with the entries of its range.
 ///
 /// # Panics
-/// Where the message is no append, or `entries` are not as many as its range has: both are this
-/// node's own doing.
+/// If the message is not an append, or the number of `entries` differs from its range. Both are local bugs.
 pub fn append_to_wire(
     group: GroupId,
     message: &Message,
@@ -192,7 +189,7 @@ pub fn append_to_wire(
         if kind != EntryKind::Normal {
             special.push(v1::SpecialEntry { index, kind: kind_to_wire(kind).into() });
         }
-        // A witness is to know which entries there are, and who the members are.
+        // A witness needs only the entries' positions and the configurations.
         payloads.push(match kind {
             EntryKind::Normal | EntryKind::Empty if append.without_payloads => Bytes::new(),
             EntryKind::Normal | EntryKind::Empty | EntryKind::Configuration => payload,
@@ -214,8 +211,7 @@ pub fn append_to_wire(
 /// A chunk of a snapshot with its bytes.
 ///
 /// # Panics
-/// Where the message is no chunk, or `data` is not as long as it says: both are this node's own
-/// doing.
+/// If the message is not a chunk, or `data` has the wrong length. Both are local bugs.
 pub fn chunk_to_wire(group: GroupId, message: &Message, data: Bytes) -> v1::RaftMessage {
     let Body::SnapshotChunk(chunk) = &message.body else {
         panic!("only a snapshot chunk has these bytes, not {:?}", message.body)
@@ -339,7 +335,7 @@ pub fn read_mode_to_wire(mode: ReadMode) -> v1::ReadMode {
     }
 }
 
-/// A mode that is not known is the one that rests on the least.
+/// An unknown mode falls back to the one with the fewest assumptions.
 pub fn read_mode_from_wire(mode: i32) -> ReadMode {
     match v1::ReadMode::try_from(mode) {
         Ok(v1::ReadMode::Lease) => ReadMode::Lease,
@@ -357,7 +353,7 @@ fn kind_to_wire(kind: EntryKind) -> v1::EntryKind {
 
 // ------------------------------------------------------------------ inward
 
-/// Everything in a frame that the core is to see, and why the rest was dropped.
+/// Decodes a frame into its valid messages, and the errors of those that were dropped.
 pub fn frame_from_wire(
     life: u64,
     messages: Vec<v1::RaftMessage>,
@@ -386,10 +382,10 @@ pub fn frame_from_wire(
     (frame, errors)
 }
 
-/// Members that a group's leader tells of.
+/// Decodes the members that a group's leader reports.
 ///
 /// # Errors
-/// Where they are more than a group may have.
+/// If there are more than a group may have.
 pub fn members_from_wire(report: &v1::GroupMembers) -> Result<GroupMembers, WireError> {
     if report.voters.len() + report.learners.len() > MEMBERS_MAX {
         return Err(WireError::TooLarge("members"));
@@ -399,7 +395,7 @@ pub fn members_from_wire(report: &v1::GroupMembers) -> Result<GroupMembers, Wire
     Ok(GroupMembers { group: GroupId(report.group), voters, learners })
 }
 
-/// Checks a message and takes it apart.
+/// Validates and decodes a message.
 ///
 /// # Errors
 /// The first thing that is wrong with it.
@@ -565,7 +561,7 @@ fn mark_special(
 }
 
 fn chunk_from_wire(chunk: v1::SnapshotChunk) -> Result<(Body, InboundPayload), WireError> {
-    let part = part_from_wire(&chunk, chunk.data.len() as u64)?;
+    let part = chunk_header_from_wire(&chunk, chunk.data.len() as u64)?;
     if crc32fast::hash(&chunk.data) != chunk.checksum {
         return Err(WireError::Checksum);
     }
@@ -582,14 +578,14 @@ fn delegate_from_wire(delegate: v1::Delegate) -> Result<Delegate, WireError> {
             Delegate::Ready(Some(BuiltSnapshot { id, index, bytes: built.bytes }))
         }
         What::Send(part) => {
-            let chunk = part_from_wire(&part.chunk.ok_or(WireError::Missing("chunk"))?, part.length)?;
+            let chunk = chunk_header_from_wire(&part.chunk.ok_or(WireError::Missing("chunk"))?, part.length)?;
             Delegate::Send { to: ReplicaId(part.to), chunk: Box::new(chunk) }
         }
     })
 }
 
-/// A chunk of a snapshot but for its bytes.
-fn part_from_wire(chunk: &v1::SnapshotChunk, length: u64) -> Result<SnapshotChunk, WireError> {
+/// Decodes a snapshot chunk without its bytes.
+fn chunk_header_from_wire(chunk: &v1::SnapshotChunk, length: u64) -> Result<SnapshotChunk, WireError> {
     let position = chunk.position.map(position_from_wire).ok_or(WireError::Missing("position"))??;
     let configuration = Configuration::decode(&chunk.configuration).map_err(WireError::Configuration)?;
     if length == 0 || length > SNAPSHOT_CHUNK_BYTES {

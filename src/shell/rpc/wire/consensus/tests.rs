@@ -71,7 +71,7 @@ proptest! {
     }
 
     #[test]
-    fn a_witness_gets_no_payload_but_of_members((mut append, entries) in append()) {
+    fn a_witness_gets_only_configuration_payloads((mut append, entries) in append()) {
         append.without_payloads = true;
         append.entries.bytes = 0;
         let configurations = append.configurations.clone();
@@ -204,7 +204,7 @@ fn wire_append(change: impl FnOnce(&mut v1::Append)) -> Result<InboundMessage, W
 }
 
 #[test]
-fn each_broken_promise_of_an_append_has_its_error() {
+fn each_malformed_append_has_its_error() {
     type Change = fn(&mut v1::Append);
     assert!(wire_append(|_| {}).is_ok());
     let cases: [(Change, WireError); 12] = [
@@ -266,7 +266,7 @@ fn wire_chunk(change: impl FnOnce(&mut v1::SnapshotChunk)) -> Result<InboundMess
 }
 
 #[test]
-fn each_broken_promise_of_a_chunk_has_its_error() {
+fn each_malformed_chunk_has_its_error() {
     type Change = fn(&mut v1::SnapshotChunk);
     assert!(wire_chunk(|_| {}).is_ok());
     let cases: [(Change, WireError); 6] = [
@@ -283,7 +283,7 @@ fn each_broken_promise_of_a_chunk_has_its_error() {
 }
 
 #[test]
-fn what_is_malformed_does_not_take_the_rest_of_its_frame_along() {
+fn a_malformed_message_does_not_drop_the_rest_of_its_frame() {
     let good = message_to_wire(
         GroupId(1),
         &Message {

@@ -23,7 +23,7 @@ const ROUTINE: [&str; 6] =
 /// These are logged before their outcome is known.
 const STREAMS: [&str; 5] = ["ExecuteStream", "GetEntityStream", "BackupPartition", "Changes", "FetchState"];
 
-/// It writes its line when it is dropped, so a call that its client abandons has one too.
+/// Writes its line on drop, so that a cancelled call is logged too.
 pub(super) struct CallRecord {
     services: Services,
     method: String,

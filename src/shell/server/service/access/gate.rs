@@ -1,4 +1,4 @@
-//! The layer before all routes of the gRPC port, which authenticates and authorizes each call.
+//! Middleware for all routes of the gRPC port, which authenticates and authorizes each call.
 
 use std::task::{Context, Poll};
 
@@ -23,7 +23,7 @@ use tower::{Service, ServiceExt as _, layer::layer_fn};
 use super::{Permit, call_record::CallRecord, methods::Requirement};
 use crate::service::{Services, databases};
 
-/// A node that starts knows no users, and tells only what it waits for.
+/// A starting node knows no users, so it serves this call to anyone, but reports only what it is waiting for.
 const STATUS: &str = "/kotoba.cluster.v1.ClusterService/Status";
 
 /// The extension of a call that a known member makes.
@@ -40,7 +40,7 @@ impl Services {
             .into()
     }
 
-    /// Whether an anonymous call is let in at once, whatever its method.
+    /// Whether anonymous calls to any method are admitted without checks.
     fn is_open_to_all(&self) -> bool {
         let access = &self.0.access;
         !access.without_passwords
@@ -50,7 +50,7 @@ impl Services {
             })
     }
 
-    /// Also gives the call the services of the database that it names.
+    /// Authenticates and authorizes a call, and attaches the services of the database that it names.
     async fn admit(&self, call: &mut http::request::Parts) -> Result<Permit, ClusterError> {
         let (path, requirement) = (call.uri.path(), Requirement::of(call.uri.path()));
         let caller = call.headers.get(AUTHORIZATION).and_then(|header| Caller::parse(header.to_str().ok()?));
@@ -134,14 +134,14 @@ struct Gate<S> {
     inner: S,
 }
 
-impl<S, Asked, Answer> Service<http::Request<Asked>> for Gate<S>
+impl<S, RequestBody, ResponseBody> Service<http::Request<RequestBody>> for Gate<S>
 where
-    S: Service<http::Request<Asked>, Response = http::Response<Answer>, Future: Send>
+    S: Service<http::Request<RequestBody>, Response = http::Response<ResponseBody>, Future: Send>
         + Clone
         + Send
         + 'static,
-    Asked: Send + 'static,
-    Answer: Default,
+    RequestBody: Send + 'static,
+    ResponseBody: Default,
 {
     type Response = S::Response;
     type Error = S::Error;
@@ -151,7 +151,7 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: http::Request<Asked>) -> Self::Future {
+    fn call(&mut self, request: http::Request<RequestBody>) -> Self::Future {
         let is_named = request.headers().contains_key(AUTHORIZATION)
             || request.headers().contains_key(database::HEADER)
             || is_certified_client(request.extensions());

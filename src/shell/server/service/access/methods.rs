@@ -2,10 +2,10 @@
 
 use kotoba_rpc::types::Role::{self, Admin, Editor, Reader};
 
-/// What a method asks of its caller.
+/// What a method requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Requirement {
-    /// Nothing: health checks, reflection and what is no gRPC.
+    /// Nothing: health checks, reflection and plain HTTP.
     Public,
     /// A user with this role, if there are users. `None`: any user, or the method decides by its request.
     User(Option<Role>),
@@ -13,7 +13,7 @@ pub(super) enum Requirement {
     Member,
     /// Peer authentication alone: the method is served before the node knows members or users, and checks its caller's `Hello`.
     Peer,
-    /// `JoinCluster`, which decides by its request: a node comes by itself, or an admin announces one.
+    /// `JoinCluster`, which depends on its request: a node joins by itself, or an admin announces one.
     Join,
 }
 

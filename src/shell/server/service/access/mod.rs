@@ -24,18 +24,18 @@ use kotoba_rpc::{
 use tokio::time::timeout;
 use tonic::{Request, Status, codegen::http::Extensions};
 
-use super::{Answers, Services, Serving, audit::Entry, members::Hop};
+use super::{ResponseStream, Services, Serving, audit::Entry, members::Hop};
 
-/// How long a node tries to fetch the latest users, before it goes by those it knows.
-const CATCH_UP: Duration = Duration::from_millis(500);
+/// How long a node tries to fetch the latest users before it falls back to its cached ones.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How clients and peers get at a node.
+/// The node's access settings for clients and peers.
 #[derive(Debug)]
 pub(crate) struct Access {
-    /// Where it serves Bolt to its own machine.
+    /// The Bolt address for clients on the same machine.
     pub(crate) local_bolt: Option<SocketAddr>,
     pub(crate) exposure: Exposure,
-    /// Its gRPC services ask nobody for a password.
+    /// Whether gRPC skips password authentication.
     pub(crate) without_passwords: bool,
     pub(crate) cluster_secret: Option<ClusterSecret>,
 }
@@ -44,13 +44,13 @@ impl Access {
     /// For `status`.
     pub(super) fn warnings(&self, are_members_authenticated: bool) -> Vec<String> {
         let mut warnings = self.exposure.warnings();
-        let is_open = !are_members_authenticated && !self.screens_peers();
+        let is_open = !are_members_authenticated && !self.authenticates_peers();
         warnings.extend(is_open.then(|| OPEN_PEER_CALLS.to_owned()));
         warnings
     }
 
     /// Whether every peer call needs a certificate or the cluster secret.
-    pub(crate) fn screens_peers(&self) -> bool {
+    pub(crate) fn authenticates_peers(&self) -> bool {
         self.has_mutual_tls() || self.requires_secret()
     }
 
@@ -72,7 +72,7 @@ impl Access {
     }
 }
 
-/// What the gate has found out about a call.
+/// The gate's authentication result for a call.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Permit {
     pub(super) login: Login,
@@ -116,12 +116,12 @@ impl Serving {
     }
 
     async fn catch_up(&self) {
-        let _ = timeout(CATCH_UP, self.transactions.refresh_registers()).await;
+        let _ = timeout(CATCH_UP_TIMEOUT, self.transactions.refresh_registers()).await;
     }
 }
 
 impl Services {
-    /// A node may come by itself, but only an admin announces one. Notes in the request whether its node has shown a credential.
+    /// A node may join by itself, but only an admin may announce one. Records in the request whether the node presented a credential.
     pub(super) fn authorize_join(
         &self,
         request: &mut Request<kotoba_db_cluster_proto::v1::JoinRequest>,
@@ -136,8 +136,8 @@ impl Services {
         let token = request.metadata().get(SECRET_HEADER).map(|token| token.as_bytes());
         self.0.access.authenticate_peer(request.extensions(), token)?;
         let is_admin = self.serving()?.users.allows(&Permit::of(request).login, Some(Role::Admin));
-        // A member that forwards the request is an admin itself, and reports what the joining node has shown.
-        let is_forwarded = is_admin && Hop::of(request.metadata()) == Hop::PassedOn;
+        // A forwarding member counts as an admin, and reports what the joining node presented.
+        let is_forwarded = is_admin && Hop::of(request.metadata()) == Hop::Forwarded;
         let join = request.get_mut();
         if !is_forwarded {
             (join.is_authorized, join.challenge) =
@@ -151,22 +151,22 @@ impl Services {
     pub(super) fn while_permitted<T: Send + 'static>(
         &self,
         permit: Permit,
-        answers: Answers<T>,
-    ) -> Answers<T> {
-        self.supervise(permit, false, answers)
+        responses: ResponseStream<T>,
+    ) -> ResponseStream<T> {
+        self.supervise(permit, false, responses)
     }
 
-    /// The same for a stream that cannot move to another layout.
-    pub(super) fn while_current<T: Send + 'static>(&self, permit: Permit, answers: Answers<T>) -> Answers<T> {
-        self.supervise(permit, true, answers)
+    /// Like `while_permitted`, but also ends the stream when its layout is retired.
+    pub(super) fn while_current<T: Send + 'static>(&self, permit: Permit, responses: ResponseStream<T>) -> ResponseStream<T> {
+        self.supervise(permit, true, responses)
     }
 
     fn supervise<T: Send + 'static>(
         &self,
         permit: Permit,
         needs_layout: bool,
-        mut answers: Answers<T>,
-    ) -> Answers<T> {
+        mut responses: ResponseStream<T>,
+    ) -> ResponseStream<T> {
         let (services, Permit { login, needed }) = (self.clone(), permit);
         let mut expiry = Some(Box::pin(async move {
             let serving = services.opened().await;
@@ -179,10 +179,10 @@ impl Services {
         }));
         Box::pin(stream::poll_fn(move |context| {
             match expiry.as_mut().map(|expiry| expiry.as_mut().poll(context)) {
-                Some(Poll::Pending) => answers.poll_next_unpin(context),
+                Some(Poll::Pending) => responses.poll_next_unpin(context),
                 Some(Poll::Ready(why)) => {
                     expiry = None;
-                    // Without one of our codes, which would say that nothing under way has taken effect.
+                    // No error code of ours: that would claim that no request in flight has taken effect.
                     Poll::Ready(Some(Err(Status::unavailable(why))))
                 }
                 None => Poll::Ready(None),

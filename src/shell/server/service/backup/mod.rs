@@ -1,4 +1,4 @@
-//! A partition's whole state for a backup.
+//! Streams a partition's snapshot for a backup.
 
 mod negotiation;
 
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use tonic::Request;
 
 use self::negotiation::Negotiation;
-use super::{Answers, Services};
+use super::{ResponseStream, Services};
 
 impl Services {
     pub(super) async fn do_begin_backup(
@@ -36,11 +36,11 @@ impl Services {
         self.serving()?.transactions.begin_backup(readable).await
     }
 
-    /// The state with everything that was acknowledged before; it is of one moment, however long the stream takes.
+    /// Streams a point-in-time snapshot that includes every write acknowledged before the call.
     pub(super) async fn do_backup_partition(
         &self,
         request: Request<v1::BackupPartitionRequest>,
-    ) -> Result<Answers<v1::BackupPart>, ClusterError> {
+    ) -> Result<ResponseStream<v1::BackupPart>, ClusterError> {
         let router = &self.serving()?.router;
         self.check_partition_count(request.metadata())?;
         let partition = router.checked_partition(request.get_ref().partition)?;
@@ -102,7 +102,7 @@ impl Services {
 }
 
 /// Reads the first frame before it answers: released clients show an error's code only if it precedes the stream.
-pub(super) async fn parts(frames: Frames) -> Result<Answers<v1::BackupPart>, ClusterError> {
+pub(super) async fn parts(frames: Frames) -> Result<ResponseStream<v1::BackupPart>, ClusterError> {
     let next = |mut frames: Frames| remote::blocking(move || Ok((frames.next().transpose()?, frames)));
     let (first, rest) = next(frames).await?;
     let frames: Frames = Box::new(first.map(Ok).into_iter().chain(rest));

@@ -30,7 +30,7 @@ pub(super) struct Negotiation {
     delivered: BTreeMap<PartitionId, Delivery>,
 }
 
-/// A snapshot that was sent to its end.
+/// A snapshot that was sent completely.
 #[derive(Debug)]
 struct Delivery {
     /// The latest timestamp when it was requested.
@@ -75,7 +75,7 @@ mod tests {
     const OLD: BackupFormat = BackupFormat::First { latest: Timestamp(7) };
     const NEW: BackupFormat = BackupFormat::UpTo(FeatureLevel::RELEASE_0_2);
 
-    /// What a client is offered that asks the nodes in turn.
+    /// The formats that a client gets if it asks the nodes in turn.
     fn offers(nodes: &mut [Negotiation], attempts: u32, now: Instant) -> Vec<BackupFormat> {
         let replicas = u32::try_from(nodes.len()).unwrap();
         let offer = |attempt| {

@@ -37,42 +37,42 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use super::{
-    listen::Guest,
+    listen::ConnectionContext,
     requests::{Done, Requests, Rest},
     routes::Routing,
     websocket,
 };
 
-/// Java's driver talks to nobody else.
+/// The Java driver requires a server agent that starts with `Neo4j/`.
 const SERVER: &str = concat!("Neo4j/5.26.0 compatible (KotobaDB Cluster ", env!("CARGO_PKG_VERSION"), ")");
 const INVALID: &str = "Neo.ClientError.Request.Invalid";
-/// The first byte of TLS.
+/// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// How often a client's time is looked at, and one that waits is told that the node is still there.
+/// The interval of timeout checks, and of keep-alives to a waiting client.
 const TICK: Duration = Duration::from_millis(500);
-/// After so much silence drivers give a node up, and the system asks whether a client's machine is still there.
-const SILENCE: Duration = Duration::from_secs(20);
-/// A driver that can turn to another node gives this one up sooner.
-const ROUTED_SILENCE: Duration = Duration::from_secs(4);
+/// The receive timeout that drivers are told, and the idle time before TCP keep-alive probes.
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The shorter timeout for a routing driver, which can fail over.
+const ROUTED_RECEIVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a dismissed client may take to hang up.
 const HANG_UP_MAX: Duration = Duration::from_secs(2);
-/// The same when the node stops. Connections that idle in a pool never do.
+/// The same limit at shutdown. Idle pooled connections never hang up.
 const HANG_UP_AT_STOP_MAX: Duration = Duration::from_millis(100);
-/// Bytes that are read at a time.
+/// The size of the read buffer.
 const INPUT_BYTES: usize = 16 << 10;
-/// Rows are sent when they are so many bytes.
+/// Buffered rows are flushed at this size.
 const OUTPUT_BYTES: usize = 64 << 10;
 
-/// Serves a connection to its end. With that ends what it had asked for.
+/// Serves a connection until it closes, which cancels its open work.
 pub(super) async fn serve(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
-    guest: Arc<Guest>,
+    context: Arc<ConnectionContext>,
     closing: Receiver<bool>,
 ) -> io::Result<()> {
     let log_on_by = Instant::now() + BOLT_LOG_ON_MAX;
     stream.set_nodelay(true)?;
-    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
+    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(RECEIVE_TIMEOUT))?;
     let mut first = [0];
     timeout_at(log_on_by, stream.peek(&mut first)).await??;
     let lacks_tls = tls.is_some() && first != [TLS_HANDSHAKE];
@@ -80,101 +80,101 @@ pub(super) async fn serve(
         Some(tls) if !lacks_tls => Box::new(timeout_at(log_on_by, tls.accept(stream)).await??),
         _ => Box::new(stream),
     };
-    let socket = timeout_at(log_on_by, Box::pin(websocket::accept_if_asked(socket, &guest))).await??;
-    // A driver that watches the time pays for it at each read. That is for nothing where it has no other node to turn to.
-    let is_alone = guest.services.serving().is_ok_and(|serving| serving.transactions.router.is_alone());
-    let mut connection = connection(&guest, (!is_alone).then_some(SILENCE));
+    let socket = timeout_at(log_on_by, Box::pin(websocket::accept_if_upgrade(socket, &context))).await??;
+    // A receive timeout costs the driver time on each read, and is useless if there is no other node to fail over to.
+    let is_alone = context.services.serving().is_ok_and(|serving| serving.transactions.router.is_alone());
+    let mut connection = connection(&context, (!is_alone).then_some(RECEIVE_TIMEOUT));
     if !is_alone {
-        connection.set_routed_silence_max(ROUTED_SILENCE);
+        connection.set_routed_silence_max(ROUTED_RECEIVE_TIMEOUT);
     }
-    let custody = Arc::default();
+    let handoff = Arc::default();
     let connection_task = ConnectionTask {
         socket,
         connection,
-        guest,
+        context,
         login: Login::default(),
         idle: None,
         work: None,
         runner: None,
-        custody: Arc::downgrade(&custody),
+        handoff: Arc::downgrade(&handoff),
         input_memory: None,
         lacks_tls,
         log_on_by,
-        heard: Instant::now(),
+        input_idle_since: Instant::now(),
         commit_abandoned_at: None,
     };
-    Box::new(connection_task).run(&custody, closing).await
+    Box::new(connection_task).run(&handoff, closing).await
 }
 
-fn connection(guest: &Guest, silence_max: Option<Duration>) -> Connection {
+fn connection(context: &ConnectionContext, silence_max: Option<Duration>) -> Connection {
     Connection::new(Settings {
         server: SERVER.into(),
-        connection_id: guest.connection_id().into(),
+        connection_id: context.connection_id().into(),
         silence_max,
         element_id: |digest, text| {
-            // Writing to a text does not fail.
+            // Writing to a string cannot fail.
             let _ = write!(text, "{}", Cid::from_digest(*digest));
         },
         limits: Limits::default(),
     })
 }
 
-/// Who has the connection while its work is polled.
+/// Holds the connection while its work is polled, so that a second task can take it over.
 #[derive(Default)]
-struct Custody(Mutex<Option<Holder>>);
+struct HandoffSlot(Mutex<Option<Owner>>);
 
-enum Holder {
+enum Owner {
     Parked(Box<ConnectionTask>),
     /// A task that gives it back when the sender is dropped, unless the connection has ended.
     Task(oneshot::Sender<()>, JoinSet<io::Result<Box<ConnectionTask>>>),
 }
 
-impl Custody {
-    fn replace(&self, holder: Option<Holder>) -> Option<Holder> {
-        replace(&mut self.0.lock().expect("no holder of this lock panics"), holder)
+impl HandoffSlot {
+    fn replace(&self, owner: Option<Owner>) -> Option<Owner> {
+        replace(&mut self.0.lock().expect("no holder of this lock panics"), owner)
     }
 
     fn hand_over(&self) {
-        let holder = match self.replace(None) {
-            Some(Holder::Parked(connection_task)) => {
+        let owner = match self.replace(None) {
+            Some(Owner::Parked(connection_task)) => {
                 let ((recall, recalled), mut task) = (oneshot::channel(), JoinSet::new());
-                task.spawn(connection_task.attend(recalled));
-                Some(Holder::Task(recall, task))
+                task.spawn(connection_task.serve_while_detached(recalled));
+                Some(Owner::Task(recall, task))
             }
             other => other,
         };
-        self.replace(holder);
+        self.replace(owner);
     }
 }
 
-/// What came of a request, and what is open after it.
+/// A request's result, and the session state after it.
 type Outcome = Result<(Box<Requests>, Done), Error>;
 
 struct ConnectionTask {
     socket: Box<dyn Socket>,
     connection: Connection,
-    guest: Arc<Guest>,
-    /// Who has logged on.
+    context: Arc<ConnectionContext>,
+    /// The authenticated user.
     login: Login,
-    /// What the client has open, while `work` does not have it. It is lost with a failure, as drivers expect.
+    /// The session state, while `work` does not own it. A failure discards it, as drivers expect.
     idle: Option<Box<Requests>>,
     work: Option<BoxFuture<'static, Outcome>>,
-    /// Runs `work`. Dropped, it cancels that.
+    /// Runs `work`. Dropping it cancels the work.
     runner: Option<Runner>,
-    custody: Weak<Custody>,
+    handoff: Weak<HandoffSlot>,
     /// The memory of large messages that wait to be decoded.
     input_memory: Option<Reservation>,
-    /// The client is only listened to until it can be told so.
+    /// The client did not use TLS. It is served only until it can be sent that error.
     lacks_tls: bool,
     log_on_by: Instant,
-    /// Since when the client could have sent more.
-    heard: Instant,
-    /// When a routed driver gives up on the COMMIT under way, unless it is sent something.
+    /// The start of the time in which the client could have sent more.
+    input_idle_since: Instant,
+    /// When a routing driver will abandon the COMMIT in flight, unless it receives something.
     commit_abandoned_at: Option<Instant>,
 }
 
 impl ConnectionTask {
-    async fn run(mut self: Box<Self>, custody: &Custody, mut closing: Receiver<bool>) -> io::Result<()> {
+    async fn run(mut self: Box<Self>, handoff: &HandoffSlot, mut closing: Receiver<bool>) -> io::Result<()> {
         let mut closing = pin!(closing.changed());
         let mut buffer = vec![0; INPUT_BYTES];
         let mut ticks = interval_at(Instant::now() + TICK, TICK);
@@ -183,12 +183,12 @@ impl ConnectionTask {
         let mut is_waiting = false;
         loop {
             self.take_requests().await?;
-            // Answers that are there at once leave in one write.
+            // Coalesce responses that are ready at once into one write.
             if self.work.is_some()
                 && !is_waiting
                 && (1..OUTPUT_BYTES).contains(&self.connection.output_bytes())
             {
-                (self, is_waiting) = self.advance(custody).await?;
+                (self, is_waiting) = self.advance(handoff).await?;
                 continue;
             }
             let mut is_due = !replace(&mut is_waiting, false) || self.connection.output_bytes() > 0;
@@ -201,13 +201,13 @@ impl ConnectionTask {
             let woken = poll_fn(|_| if replace(&mut is_due, true) { Poll::Ready(()) } else { Poll::Pending });
             tokio::select! {
                 biased;
-                // The client before its work, which may never have to wait.
+                // Poll the client before its work, which may never block.
                 _ = ticks.tick(), if is_timed => self.tick(),
                 read = self.socket.read(&mut buffer), if self.connection.has_room() => match read? {
                     0 => return Ok(()),
                     bytes => self.receive(&buffer[..bytes]),
                 },
-                () = woken, if self.work.is_some() => (self, is_waiting) = self.advance(custody).await?,
+                () = woken, if self.work.is_some() => (self, is_waiting) = self.advance(handoff).await?,
                 _ = &mut closing, if self.work.is_none() => return self.close_at_stop().await,
                 never = watch(&mut self.idle) => match never {},
             }
@@ -218,17 +218,17 @@ impl ConnectionTask {
     }
 
     /// Polls the work once. Also returns whether to wait for a wake-up before the next poll.
-    async fn advance(mut self: Box<Self>, custody: &Custody) -> io::Result<(Box<Self>, bool)> {
+    async fn advance(mut self: Box<Self>, handoff: &HandoffSlot) -> io::Result<(Box<Self>, bool)> {
         // After a pause of this node the driver may have repeated the transaction elsewhere, so it must not begin or retry here.
         if self.commit_abandoned_at.is_some_and(|at| Instant::now() > at) {
             return Err(io::ErrorKind::TimedOut.into());
         }
         let mut work = self.work.take().expect("there is work");
-        custody.replace(Some(Holder::Parked(self)));
+        handoff.replace(Some(Owner::Parked(self)));
         let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
-        let (mut connection_task, is_waiting) = match custody.replace(None).expect("it was parked") {
-            Holder::Parked(connection_task) => (connection_task, polled.is_pending()),
-            Holder::Task(recall, mut task) => {
+        let (mut connection_task, is_waiting) = match handoff.replace(None).expect("it was parked") {
+            Owner::Parked(connection_task) => (connection_task, polled.is_pending()),
+            Owner::Task(recall, mut task) => {
                 drop(recall);
                 (task.join_next().await.expect("it was spawned")??, false)
             }
@@ -236,14 +236,14 @@ impl ConnectionTask {
         match polled {
             // A RESET has answered the request meanwhile.
             _ if connection_task.runner.is_none() => {}
-            Poll::Ready(outcome) => connection_task.tell(outcome).await?,
+            Poll::Ready(outcome) => connection_task.respond(outcome).await?,
             Poll::Pending => connection_task.work = Some(work),
         }
         Ok((connection_task, is_waiting))
     }
 
     /// Serves the client while the connection's own task computes.
-    async fn attend(mut self: Box<Self>, mut recalled: oneshot::Receiver<()>) -> io::Result<Box<Self>> {
+    async fn serve_while_detached(mut self: Box<Self>, mut recalled: oneshot::Receiver<()>) -> io::Result<Box<Self>> {
         let mut buffer = vec![0; INPUT_BYTES];
         let mut ticks = interval_at(Instant::now() + TICK, TICK);
         loop {
@@ -269,8 +269,8 @@ impl ConnectionTask {
         &mut self,
         step: impl FnOnce(&mut Connection) -> T + Send + 'static,
     ) -> io::Result<T> {
-        let scheduler = &self.guest.services.serving().map_err(io::Error::other)?.transactions.scheduler;
-        let mut moved = Box::new(replace(&mut self.connection, connection(&self.guest, None)));
+        let scheduler = &self.context.services.serving().map_err(io::Error::other)?.transactions.scheduler;
+        let mut moved = Box::new(replace(&mut self.connection, connection(&self.context, None)));
         let (output, moved) =
             with_keep_alives(&mut self.socket, scheduler.blocking(move || (step(&mut moved), moved)))
                 .await?
@@ -285,7 +285,7 @@ impl ConnectionTask {
         let bytes = 2 * self.connection.input_bytes();
         self.input_memory.take_if(|memory| memory.bytes() > bytes);
         if bytes > LARGE_ENCODED_BYTES
-            && let Ok(serving) = self.guest.services.serving()
+            && let Ok(serving) = self.context.services.serving()
         {
             let memory = self.input_memory.get_or_insert_with(|| serving.transactions.request_memory());
             if let Err(failure) = memory.add(bytes - memory.bytes()) {
@@ -295,7 +295,7 @@ impl ConnectionTask {
     }
 
     fn receive(&mut self, bytes: &[u8]) {
-        self.heard = Instant::now();
+        self.input_idle_since = Instant::now();
         if let Err(error) = self.connection.receive(bytes) {
             tracing::debug!("a connection to the port for Bolt ends: {error}");
         }
@@ -311,13 +311,13 @@ impl ConnectionTask {
 
     async fn take_requests(&mut self) -> io::Result<()> {
         if self.connection.is_logged_on() {
-            // For one who logs off now.
+            // Keep the deadline fresh, in case the client logs off now.
             self.log_on_by = Instant::now() + BOLT_LOG_ON_MAX;
         }
         loop {
             let request = if self.work.is_none() && self.connection.waiting_bytes() > LARGE_ENCODED_BYTES {
-                let _turn =
-                    with_keep_alives(&mut self.socket, Arc::clone(&self.guest.decoding).lock_owned()).await?;
+                let _guard =
+                    with_keep_alives(&mut self.socket, Arc::clone(&self.context.decoding).lock_owned()).await?;
                 self.offload(Connection::poll_request).await?
             } else {
                 self.connection.poll_request()
@@ -338,7 +338,7 @@ impl ConnectionTask {
         if matches!(request, Request::Reset) {
             return self.reset();
         }
-        let serving = match self.guest.services.serving().map_err(failure) {
+        let serving = match self.context.services.serving().map_err(failure) {
             Ok(serving) => serving,
             Err(failure) => return self.connection.failure(failure.code, &failure.message),
         };
@@ -347,25 +347,25 @@ impl ConnectionTask {
         let is_timed = matches!(request, Request::Commit)
             && routing == Routing::Full
             && !serving.transactions.router.is_alone();
-        self.commit_abandoned_at = is_timed.then(|| Instant::now() + ROUTED_SILENCE);
+        self.commit_abandoned_at = is_timed.then(|| Instant::now() + ROUTED_RECEIVE_TIMEOUT);
         let mut requests = self
             .idle
             .take()
-            .unwrap_or_else(|| Box::new(Requests::new(Arc::clone(&self.guest), serving, login.clone())));
+            .unwrap_or_else(|| Box::new(Requests::new(Arc::clone(&self.context), serving, login.clone())));
         let runner = self.runner.get_or_insert_with(|| {
-            let custody = self.custody.clone();
-            let on_detach = move || custody.upgrade().iter().for_each(|custody| custody.hand_over());
+            let handoff = self.handoff.clone();
+            let on_detach = move || handoff.upgrade().iter().for_each(|handoff| handoff.hand_over());
             serving.transactions.scheduler.runner(Some(Box::new(on_detach)))
         });
         let work = Box::pin(async move {
-            requests.answer(&login, routing, &url, request).await.map(|done| (requests, done))
+            requests.handle(&login, routing, &url, request).await.map(|done| (requests, done))
         });
         self.work = Some(Box::pin(runner.handle().run(work)));
     }
 
     fn tick(&mut self) {
         if !self.connection.has_room() {
-            self.heard = Instant::now();
+            self.input_idle_since = Instant::now();
         }
         if !self.connection.is_logged_on() && Instant::now() >= self.log_on_by {
             let seconds = BOLT_LOG_ON_MAX.as_secs();
@@ -373,14 +373,14 @@ impl ConnectionTask {
                 INVALID,
                 &format!("The client has not logged on within {seconds} s: connect again."),
             );
-        } else if self.connection.is_within_message() && self.heard.elapsed() >= BOLT_STALL_MAX {
+        } else if self.connection.is_within_message() && self.input_idle_since.elapsed() >= BOLT_STALL_MAX {
             let seconds = BOLT_STALL_MAX.as_secs();
             self.dismiss(
                 INVALID,
                 &format!("The rest of a message has not come for {seconds} s: connect again."),
             );
         } else if self.work.is_some() {
-            // This also finds out that a client is gone whose messages are not read now.
+            // This also detects a dead client whose input is not being read.
             self.connection.keep_alive();
         }
     }
@@ -390,8 +390,8 @@ impl ConnectionTask {
         self.connection.dismiss(code, message);
     }
 
-    /// Tells the client what came of its request.
-    async fn tell(&mut self, outcome: Outcome) -> io::Result<()> {
+    /// Sends the response to a request.
+    async fn respond(&mut self, outcome: Outcome) -> io::Result<()> {
         let (idle, done) = match outcome {
             Ok(outcome) => outcome,
             Err(error) => {
@@ -409,8 +409,8 @@ impl ConnectionTask {
             Done::Route(table) => self.connection.success(Success::Route(&table)),
             Done::Open { columns, took, is_under_way } => {
                 self.connection.success(Success::Open { columns: &columns, took });
-                // Its driver reads this while the rows are found. Among others, the second write would cost them more.
-                if self.guest.runs_alone() && is_under_way {
+                // The driver can parse this while the rows are computed. With concurrent clients the extra write costs more than it saves.
+                if self.context.is_sole_client() && is_under_way {
                     self.send().await?;
                 }
             }
@@ -436,8 +436,8 @@ impl ConnectionTask {
                     }
                 }
                 match rest {
-                    Rest::Wanted(request) => self.begin(request),
-                    Rest::Waits => self.connection.success(Success::More),
+                    Rest::Requested(request) => self.begin(request),
+                    Rest::Pending => self.connection.success(Success::More),
                     Rest::None { summary, took, database, bookmark, notifications } => {
                         let (summary, bookmark) = (&summary, bookmark.as_deref());
                         self.connection.success(Success::End {
@@ -454,7 +454,7 @@ impl ConnectionTask {
         Ok(())
     }
 
-    /// Meanwhile nothing is done for the client: one that does not read makes the node hold no more.
+    /// Flushes the output. No work runs meanwhile, so a client that does not read causes no more buffering (backpressure).
     async fn send(&mut self) -> io::Result<()> {
         for part in self.connection.take_output().chunks(2 * OUTPUT_BYTES) {
             let began = Instant::now();
@@ -471,12 +471,12 @@ impl ConnectionTask {
                     "a driver has not read its answers for {BOLT_STALL_MAX:?}: its connection is closed"
                 );
             })??;
-            self.heard += began.elapsed();
+            self.input_idle_since += began.elapsed();
             if let Some(at) = &mut self.commit_abandoned_at
                 && began <= *at
             {
                 // The process may have been paused since the write.
-                *at = began + ROUTED_SILENCE;
+                *at = began + ROUTED_RECEIVE_TIMEOUT;
             }
         }
         Ok(())
@@ -492,7 +492,7 @@ impl ConnectionTask {
         self.close(HANG_UP_AT_STOP_MAX).await
     }
 
-    /// A socket that is closed with bytes unread is reset, and the client would not read why.
+    /// Drains the input first: closing a socket with unread bytes resets it, and the client would miss the error.
     async fn close(mut self, limit: Duration) -> io::Result<()> {
         let closing = async {
             self.socket.shutdown().await?;
@@ -514,7 +514,7 @@ async fn with_keep_alives<T>(socket: &mut Box<dyn Socket>, work: impl Future<Out
             socket.flush().await
         };
         // Others may be queued behind `work`, so a client that does not read gets little time.
-        timeout(SILENCE, sending).await??;
+        timeout(RECEIVE_TIMEOUT, sending).await??;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Consistency levels and bookmarks, as drivers choose and are told them.
+//! Consistency levels and bookmarks over Bolt.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use kotoba_rpc::{
     types::{Bookmark, Freshness, QueryOptions, ReadLevel},
 };
 
-/// Drivers report this one at once, also when they ask for a routing table.
+/// Drivers report this code without retrying, even during a routing table request.
 const INVALID_ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
 const CATEGORY: &str = "GENERIC";
 /// Precedes the timestamp of a bookmark that includes its own commit. Earlier ones have their transaction's start timestamp.
@@ -46,8 +46,8 @@ pub(super) fn choose(options: QueryOptions, entries: &Map, prefix: &str) -> Resu
         .map_err(|error| refusal(&error.what()))
 }
 
-/// Adds a client's bookmarks for a cluster's database. One that may not include its commit makes a session read strong, and so does one from
-/// before a restore: a running driver keeps sending that until a transaction succeeds.
+/// Adds a client's bookmarks for a cluster's database. A bookmark that may not include its commit makes a session read strong. So does one
+/// from before a restore, which a running driver keeps sending until a transaction succeeds.
 pub(super) fn add_bookmarks(
     options: &mut QueryOptions,
     bookmarks: &[Arc<str>],

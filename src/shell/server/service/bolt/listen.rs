@@ -1,7 +1,7 @@
-//! Where drivers connect, and how many.
+//! The Bolt listener and its admission control.
 //!
-//! A connection takes one of the node's places when it logs on. Until then it is unauthenticated, and the oldest of those makes
-//! room for the next: those who say nothing keep nobody out.
+//! A connection takes a slot when it logs on. Until then it is unauthenticated, and a new connection evicts the oldest such one, so idle
+//! connections cannot lock clients out.
 
 use std::{
     collections::VecDeque,
@@ -36,77 +36,77 @@ use tokio::{
 use tokio_stream::wrappers::TcpListenerStream;
 
 use super::{BoltConfig, connection_task, host};
-use crate::service::{Services, fairness::taking_turns};
+use crate::service::{Services, fairness::with_yielding};
 
-/// What drivers connect to unless told otherwise.
+/// The default Bolt port.
 const PORT: u16 = 7687;
-/// The pause after the system could not give a connection: it lacks files or memory.
+/// The pause after `accept` fails for lack of descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long connections may take to close when the node stops.
 const FLUSH_MAX: Duration = Duration::from_secs(1);
 
-/// Addresses that are listened at; connections wait until [`BoltListener::serve`].
+/// Bound sockets. Connections wait until [`BoltListener::serve`].
 pub(crate) struct BoltListener {
     listeners: Vec<TcpListener>,
-    /// Where to listen as well once there are users.
-    later: Option<SocketAddr>,
-    /// Where programs of this machine connect.
+    /// The address that is also bound once there are users.
+    deferred: Option<SocketAddr>,
+    /// The address for clients on this machine.
     pub(crate) local: SocketAddr,
-    /// Where everybody does once there are users.
+    /// The address that clients are told once there are users.
     pub(crate) advertised: String,
-    /// Where it listens then.
-    pub(crate) wide: SocketAddr,
+    /// The listen address once there are users.
+    pub(crate) public: SocketAddr,
     pub(crate) tls: Option<DriversTls>,
-    trusts_machine: bool,
+    trusts_loopback: bool,
     defers_uniqueness: Setting<bool>,
 }
 
-/// One connection, as far as that does not change.
-pub(super) struct Guest {
+/// The immutable context of one connection.
+pub(super) struct ConnectionContext {
     pub(super) services: Services,
     pub(super) number: u64,
     pub(super) address: Option<SocketAddr>,
     /// Held while a large message is decoded, whose values are charged only afterwards.
     pub(super) decoding: Arc<tokio::sync::Mutex<()>>,
-    /// The number of the one that began the node's latest statement.
+    /// The number of the connection that began the node's latest statement.
     latest: Arc<AtomicU64>,
-    /// It is served while there are no users.
+    /// Whether it is served while there are no users.
     pub(super) is_trusted: bool,
     pub(super) defers_uniqueness: Setting<bool>,
-    places: Arc<Semaphore>,
-    place: OnceLock<OwnedSemaphorePermit>,
+    slots: Arc<Semaphore>,
+    slot: OnceLock<OwnedSemaphorePermit>,
 }
 
-impl Guest {
+impl ConnectionContext {
     pub(super) fn connection_id(&self) -> String {
         format!("bolt-{}", self.number)
     }
 
-    /// It begins a statement. Returns whether nobody else has since its last one.
-    pub(super) fn runs_alone(&self) -> bool {
+    /// Records a new statement. Returns whether no other connection has begun one since this one's last.
+    pub(super) fn is_sole_client(&self) -> bool {
         self.latest.swap(self.number, Ordering::Relaxed) == self.number
     }
 
-    /// Takes a place, unless it has one.
-    pub(super) fn stay(&self) -> Result<(), ClusterError> {
-        if self.place.get().is_none() {
-            let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
+    /// Takes a slot, unless the connection has one.
+    pub(super) fn acquire_slot(&self) -> Result<(), ClusterError> {
+        if self.slot.get().is_none() {
+            let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
                 self.services.serving()?.router.handle.shared.metrics.connections_refused.inc();
                 let what =
                     format!("drivers have all connections that node {} serves", self.services.node_id());
                 return Err(ClusterError::new(ErrorCode::Busy, what));
             };
-            self.place.get_or_init(|| place);
+            self.slot.get_or_init(|| slot);
         }
         Ok(())
     }
 }
 
 impl BoltListener {
-    /// Begins to listen, beside a node that listens at `node` and is reached at `named`.
+    /// Binds the Bolt sockets of a node that listens at `node` and advertises `named`.
     ///
     /// # Errors
-    /// Where the address or the certificate cannot be used.
+    /// If the address or the certificate cannot be used.
     pub(crate) async fn bind(
         config: &BoltConfig,
         node: SocketAddr,
@@ -119,34 +119,34 @@ impl BoltListener {
         let loopback = if ip.is_loopback() { ip } else { Ipv4Addr::LOCALHOST.into() };
         let (first, port) = match config.listen {
             Some(address) => bind(address).await?,
-            None => bind_or_another((loopback, PORT).into()).await?,
+            None => bind_or_any_port((loopback, PORT).into()).await?,
         };
         let (mut listeners, mut local) = (vec![first], SocketAddr::new(loopback, port));
         if config.listen.is_some() && !ip.is_loopback() && !ip.is_unspecified() {
-            let (second, port) = bind_or_another(local).await?;
+            let (second, port) = bind_or_any_port(local).await?;
             listeners.push(second);
             local.set_port(port);
         }
-        let wide = SocketAddr::new(ip, port);
-        let later = (config.listen.is_none() && !ip.is_loopback()).then_some(wide);
+        let public = SocketAddr::new(ip, port);
+        let deferred = (config.listen.is_none() && !ip.is_loopback()).then_some(public);
         let advertised = config.advertised.clone().unwrap_or_else(|| {
-            // By its name, which is what its certificate says.
+            // Advertise the host name, which is what the certificate has.
             if ip == node.ip() || ip.is_unspecified() {
                 format!("{}:{port}", host(named))
             } else {
-                wide.to_string()
+                public.to_string()
             }
         });
-        // Who demands certificates of all clients has not asked for a port that lets programs in without.
-        let trusts_machine = node_tls.is_none() || config.listen.is_some();
+        // An operator who requires client certificates would not expect a default port that needs none.
+        let trusts_loopback = node_tls.is_none() || config.listen.is_some();
         Ok(Self {
             listeners,
-            later,
+            deferred,
             local,
             advertised,
-            wide,
+            public,
             tls,
-            trusts_machine,
+            trusts_loopback,
             defers_uniqueness: config.defers_uniqueness,
         })
     }
@@ -154,25 +154,25 @@ impl BoltListener {
     /// Serves every connection until `closing` is set, then lets them flush their replies.
     pub(crate) async fn serve(mut self, services: Services, open: Gauge, mut closing: watch::Receiver<bool>) {
         tracing::info!(tls = self.tls.is_some(), "Bolt is served at {}", self.local);
-        let places_max = fs::open_files_max().map_or(usize::MAX, share_of).clamp(1, BOLT_CONNECTIONS_MAX);
-        let places = Arc::new(Semaphore::new(places_max));
+        let slots_max = fs::open_files_max().map_or(usize::MAX, bolt_slots).clamp(1, BOLT_CONNECTIONS_MAX);
+        let slots = Arc::new(Semaphore::new(slots_max));
         let mut incoming = select_all(self.listeners.into_iter().map(TcpListenerStream::new));
         let (mut connections, mut number, latest) = (JoinSet::new(), 0, Arc::default());
         let decoding = Arc::default();
-        let mut unauthenticated = VecDeque::<(Weak<Guest>, AbortHandle)>::new();
+        let mut unauthenticated = VecDeque::<(Weak<ConnectionContext>, AbortHandle)>::new();
         loop {
             open.set(i64::try_from(connections.len()).unwrap_or(i64::MAX));
             let accepted = tokio::select! {
                 biased;
                 _ = closing.changed() => break,
                 Some(_) = connections.join_next() => continue,
-                () = async { services.opened().await.users.expiry(&Login::default(), None).await }, if self.later.is_some() => {
-                    let wide = self.later.take().expect("it was looked at");
-                    if wide.ip().is_unspecified() {
+                () = async { services.opened().await.users.expiry(&Login::default(), None).await }, if self.deferred.is_some() => {
+                    let public = self.deferred.take().expect("it was looked at");
+                    if public.ip().is_unspecified() {
                         // That includes loopback, whose port has to be free for it.
                         incoming.clear();
                     }
-                    incoming.extend(widen(wide, self.local).await.map(TcpListenerStream::new));
+                    incoming.extend(bind_public(public, self.local).await.map(TcpListenerStream::new));
                     continue;
                 }
                 accepted = incoming.next() => accepted,
@@ -182,35 +182,35 @@ impl BoltListener {
                 continue;
             };
             unauthenticated
-                .retain(|(guest, _)| guest.upgrade().is_some_and(|guest| guest.place.get().is_none()));
-            if unauthenticated.len() >= places_max.min(BOLT_STRANGERS_MAX)
+                .retain(|(context, _)| context.upgrade().is_some_and(|context| context.slot.get().is_none()));
+            if unauthenticated.len() >= slots_max.min(BOLT_STRANGERS_MAX)
                 && let Some((_, oldest)) = unauthenticated.pop_front()
             {
                 oldest.abort();
-                // Its file is closed before another one is opened.
+                // Let it close its descriptor before another is opened.
                 tokio::task::yield_now().await;
             }
             let address = stream.peer_addr().ok();
             let is_local = address.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
             number += 1;
-            let guest = Arc::new(Guest {
+            let context = Arc::new(ConnectionContext {
                 services: services.clone(),
                 number,
                 address,
                 decoding: Arc::clone(&decoding),
                 latest: Arc::clone(&latest),
-                is_trusted: is_local && self.trusts_machine,
+                is_trusted: is_local && self.trusts_loopback,
                 defers_uniqueness: self.defers_uniqueness,
-                places: Arc::clone(&places),
-                place: OnceLock::new(),
+                slots: Arc::clone(&slots),
+                slot: OnceLock::new(),
             });
-            let talking = connection_task::serve(
+            let serving = connection_task::serve(
                 stream,
                 self.tls.as_ref().map(DriversTls::acceptor),
-                Arc::clone(&guest),
+                Arc::clone(&context),
                 closing.clone(),
             );
-            unauthenticated.push_back((Arc::downgrade(&guest), connections.spawn(taking_turns(talking))));
+            unauthenticated.push_back((Arc::downgrade(&context), connections.spawn(with_yielding(serving))));
         }
         drop(incoming);
         // Dropping the set cuts the connections that remain.
@@ -219,16 +219,16 @@ impl BoltListener {
     }
 }
 
-/// Drivers' share of the files that the process may open. gRPC has half of them, and log and store need some hundreds.
-fn share_of(files: usize) -> usize {
+/// Bolt's share of the process's file descriptors. gRPC has half of them, and the log and the store need a few hundred.
+fn bolt_slots(files: usize) -> usize {
     if files < 8192 { files / 8 } else { files / 3 }
 }
 
-/// Listens for other machines. A node that cannot goes on as before.
-async fn widen(wide: SocketAddr, local: SocketAddr) -> Option<TcpListener> {
-    match bind(wide).await {
+/// Listens for other machines. On failure the node stays on loopback.
+async fn bind_public(public: SocketAddr, local: SocketAddr) -> Option<TcpListener> {
+    match bind(public).await {
         Ok((listener, _)) => {
-            tracing::info!("there are users: Bolt is served at {wide} too");
+            tracing::info!("there are users: Bolt is served at {public} too");
             Some(listener)
         }
         Err(error) => {
@@ -248,7 +248,7 @@ async fn bind(address: SocketAddr) -> Result<(TcpListener, u16), ServeError> {
     Ok((listener, port))
 }
 
-async fn bind_or_another(address: SocketAddr) -> Result<(TcpListener, u16), ServeError> {
+async fn bind_or_any_port(address: SocketAddr) -> Result<(TcpListener, u16), ServeError> {
     match bind(address).await {
         Err(ServeError::Bind { error, .. }) if error.kind() == io::ErrorKind::AddrInUse => {
             bind((address.ip(), 0).into()).await

@@ -1,13 +1,13 @@
-//! Bolt, for the drivers of Neo4j: sockets around [`bolt`](kotoba_bolt), and statements behind it.
+//! The Bolt server for Neo4j's drivers: connects sockets to the sans-IO [`bolt`](kotoba_bolt) protocol, and runs its statements.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `listen` | where drivers connect, and how many |
-//! | `connection_task` | the bytes of one connection, and how long they may take |
+//! | `listen` | listening and admission control |
+//! | `connection_task` | a connection's I/O and timeouts |
 //! | `websocket` | Bolt for browsers, at the same port |
 //! | `consistency` | consistency levels and bookmarks |
-//! | `requests` | what is done about a request |
-//! | `routes` | the table that leads drivers to all nodes |
+//! | `requests` | request handlers |
+//! | `routes` | routing tables |
 
 mod connection_task;
 mod consistency;
@@ -20,12 +20,12 @@ use std::{net::SocketAddr, path::PathBuf};
 
 pub(crate) use self::listen::BoltListener;
 
-/// How a node is to serve Bolt.
+/// The node's Bolt settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BoltConfig {
     /// `None`: the usual port or a free one, on loopback, and at the node's own address too once there are users.
     pub listen: Option<SocketAddr>,
-    /// `HOST:PORT` at which drivers reach it. `None`: where it listens.
+    /// The `HOST:PORT` that drivers are told. `None`: the listen address.
     pub advertised: Option<String>,
     /// A certificate and its key. `None`: those of the node, if it has any.
     pub certificate: Option<(PathBuf, PathBuf)>,

@@ -1,4 +1,4 @@
-//! What is done about a driver's requests.
+//! Handlers of Bolt requests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use super::{
     consistency,
-    listen::Guest,
+    listen::ConnectionContext,
     routes::{self, Routing},
 };
 use crate::service::{
@@ -35,17 +35,17 @@ use crate::service::{
 };
 
 const UNAUTHORIZED: &str = "Neo.ClientError.Security.Unauthorized";
-/// How long a request for a routing table waits to learn who leads its database.
+/// How long a routing table request waits to learn its database's leader.
 const ORACLE_WAIT: Duration = Duration::from_millis(250);
 /// Rows that are read at a time.
-const ROWS: usize = 1000;
+const BATCH_ROWS: usize = 1000;
 
-/// What came of a request.
+/// The result of a request.
 pub(super) enum Done {
     Nothing,
     LoggedOn(Login),
     Route(RoutingTable),
-    /// With `is_under_way` the statement still has to find its rows.
+    /// The statement has started. With `is_under_way`, its rows are still being computed.
     Open {
         columns: Vec<Arc<str>>,
         took: Duration,
@@ -57,12 +57,12 @@ pub(super) enum Done {
     },
 }
 
-/// What is behind some rows.
+/// What follows a batch of rows.
 pub(super) enum Rest {
-    /// More that were asked for: this is what is left of the request.
-    Wanted(Request),
-    /// More, when the client asks.
-    Waits,
+    /// More rows were requested: this is the remainder of the request.
+    Requested(Request),
+    /// More rows are available on request.
+    Pending,
     None {
         summary: Box<Summary>,
         took: Duration,
@@ -72,9 +72,9 @@ pub(super) enum Rest {
     },
 }
 
-/// One client's requests, from a reset to the next.
+/// One client's session state, from one reset to the next.
 pub(super) struct Requests {
-    guest: Arc<Guest>,
+    context: Arc<ConnectionContext>,
     pub(super) session: Session,
     /// The latest transaction was begun in `system`, which is the default database for reading and administration.
     is_in_system: bool,
@@ -87,15 +87,15 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub(super) fn new(guest: Arc<Guest>, serving: &Serving, login: Login) -> Self {
+    pub(super) fn new(context: Arc<ConnectionContext>, serving: &Serving, login: Login) -> Self {
         let client = Client {
-            connection_id: guest.connection_id(),
-            defers_uniqueness: guest.defers_uniqueness,
-            ..Client::new(Protocol::Bolt, login, guest.address)
+            connection_id: context.connection_id(),
+            defers_uniqueness: context.defers_uniqueness,
+            ..Client::new(Protocol::Bolt, login, context.address)
         };
         let session = Session::new(Arc::clone(&serving.transactions), client);
         Self {
-            guest,
+            context,
             recorder: StatementRecorder::new(serving, Call::BoltRun, &session),
             session,
             is_in_system: false,
@@ -105,7 +105,7 @@ impl Requests {
         }
     }
 
-    pub(super) async fn answer(
+    pub(super) async fn handle(
         &mut self,
         login: &Login,
         routing: Routing,
@@ -120,26 +120,26 @@ impl Requests {
             Request::Rollback => self.recorder.begin_boundary("rollback"),
             _ => self.recorder.end(&Ok(())),
         }
-        let done = self.carry_out(login, routing, url, request).await;
+        let done = self.dispatch(login, routing, url, request).await;
         match done {
-            Ok(Done::Open { .. } | Done::Rows(_, Rest::Wanted(_) | Rest::Waits)) => self.recorder.pause(),
+            Ok(Done::Open { .. } | Done::Rows(_, Rest::Requested(_) | Rest::Pending)) => self.recorder.pause(),
             _ => self.recorder.end(&done),
         }
         done
     }
 
-    async fn carry_out(
+    async fn dispatch(
         &mut self,
         login: &Login,
         routing: Routing,
         url: &Map,
         request: Request,
     ) -> Result<Done, Error> {
-        let guest = Arc::clone(&self.guest);
-        let serving = guest.services.serving().map_err(failure)?;
+        let context = Arc::clone(&self.context);
+        let serving = context.services.serving().map_err(failure)?;
         let done = match request {
             Request::LogOn(credentials) => {
-                let login = Box::pin(log_on(&guest, serving, credentials)).await?;
+                let login = Box::pin(log_on(&context, serving, credentials)).await?;
                 if let Some(audit) = &serving.logs.audit {
                     audit.push(&Entry {
                         user: login.name(),
@@ -148,7 +148,7 @@ impl Requests {
                 }
                 Done::LoggedOn(login)
             }
-            // Drivers log on anew after this code.
+            // Drivers authenticate again after this code.
             _ if !serving.users.allows(login, None) => {
                 let message = "The users have changed since this connection logged on: log on again.";
                 return Err(refusal("Neo.ClientError.Security.AuthorizationExpired", message));
@@ -159,11 +159,11 @@ impl Requests {
                 if !manager.database().id.is_default() {
                     Box::pin(manager.find_oracle(ORACLE_WAIT)).await;
                 }
-                Done::Route(routes::table(&guest.services, serving, routing, &route, &manager.router)?)
+                Done::Route(routes::table(&context.services, serving, routing, &route, &manager.router)?)
             }
             Request::Begin(options) => {
-                let terms = self.terms(serving, login, routing, url, &options).await?;
-                self.session.begin(terms, options.metadata).await?;
+                let begin_options = self.begin_options(serving, login, routing, url, &options).await?;
+                self.session.begin(begin_options, options.metadata).await?;
                 Done::Nothing
             }
             Request::Run(run) => self.run(serving, login, routing, url, run).await?,
@@ -204,8 +204,8 @@ impl Requests {
         let columns = match auto_commit {
             None => self.session.run(result.0, &statement, parameters).await,
             Some(options) => {
-                let terms = self.terms(serving, login, routing, url, &options).await?;
-                self.session.run_alone(terms, options.metadata, result.0, &statement, parameters).await
+                let begin_options = self.begin_options(serving, login, routing, url, &options).await?;
+                self.session.run_alone(begin_options, options.metadata, result.0, &statement, parameters).await
             }
         };
         self.recorder.follow(&self.session);
@@ -222,14 +222,14 @@ impl Requests {
         &mut self,
         serving: &Serving,
         Fetch { result, rows_max }: Fetch,
-        again: fn(Fetch) -> Request,
+        continuation: fn(Fetch) -> Request,
     ) -> Result<(Batch, Rest), Error> {
-        let wanted = rows_max.map_or(ROWS, |most| usize::try_from(most).unwrap_or(ROWS).min(ROWS));
+        let wanted = rows_max.map_or(BATCH_ROWS, |most| usize::try_from(most).unwrap_or(BATCH_ROWS).min(BATCH_ROWS));
         let (batch, summary) = self.session.next(result.0, wanted).await?;
         let rest = match (summary, rows_max.map(|most| most.saturating_sub(batch.rows.len() as u64))) {
             (Some(summary), _) => self.end(serving, summary),
-            (None, Some(0)) => Rest::Waits,
-            (None, rows_max) => Rest::Wanted(again(Fetch { result, rows_max })),
+            (None, Some(0)) => Rest::Pending,
+            (None, rows_max) => Rest::Requested(continuation(Fetch { result, rows_max })),
         };
         Ok((batch, rest))
     }
@@ -250,7 +250,7 @@ impl Requests {
     }
 
     /// Checks the options of a new transaction, and whether it is better run at another node.
-    async fn terms(
+    async fn begin_options(
         &mut self,
         serving: &Serving,
         login: &Login,
@@ -278,10 +278,10 @@ impl Requests {
         if options.access == Access::Write {
             chosen.level = ReadLevel::Strong;
         }
-        routes::admit(&self.guest.services, serving, routing, chosen.level).map_err(failure)?;
+        routes::admit(&self.context.services, serving, routing, chosen.level).map_err(failure)?;
         let as_of = ["kotoba.as_of", "asOf"].iter().find_map(|key| options.metadata.get(*key));
         let as_of =
-            as_of.filter(|moment| **moment != Value::Null).map(|moment| manager.point_in_time(moment));
+            as_of.filter(|point| **point != Value::Null).map(|point| manager.point_in_time(point));
         Ok(BeginOptions {
             as_of: as_of.transpose().map_err(failure)?,
             timeout: options.timeout,
@@ -292,7 +292,7 @@ impl Requests {
         })
     }
 
-    /// Names the database and the transaction, once that has ended.
+    /// The bookmark of the last transaction, once that has ended.
     fn bookmark(&self, serving: &Serving) -> Option<String> {
         let freshness = self.session.freshness.filter(|_| !self.session.is_in_transaction())?;
         let is_inclusive = serving.router.routing.level() >= FeatureLevel::CHANGE_ROWS;
@@ -304,7 +304,7 @@ impl Requests {
     }
 }
 
-async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> Result<Login, Error> {
+async fn log_on(context: &ConnectionContext, serving: &Serving, credentials: Credentials) -> Result<Login, Error> {
     let credentials = match credentials {
         Credentials::None => None,
         Credentials::Basic { user, password } => Some(credentials::Credentials::new(&*user, &*password)),
@@ -313,13 +313,13 @@ async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> R
             return Err(refusal(UNAUTHORIZED, message));
         }
     };
-    let login = serving.authenticate(credentials, guest.address).await.map_err(failure)?;
-    if login.is_anonymous() && !guest.is_trusted {
+    let login = serving.authenticate(credentials, context.address).await.map_err(failure)?;
+    if login.is_anonymous() && !context.is_trusted {
         let message = "The cluster has no users, so Bolt is served on loopback only, and beside mutual TLS only with \
                        --bolt-address: add a user with `kotoba-cluster user add NAME`.";
         return Err(refusal(UNAUTHORIZED, message));
     }
-    guest.stay().map_err(failure)?;
+    context.acquire_slot().map_err(failure)?;
     Ok(login)
 }
 

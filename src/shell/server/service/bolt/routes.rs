@@ -1,7 +1,7 @@
-//! The table that leads drivers to the fit nodes, and the refusal that makes them leave the others.
+//! Routing tables, which lead drivers to healthy nodes, and the error that makes drivers leave unhealthy ones.
 //!
-//! Any node takes any statement, so drivers need no other table when a leader dies. Writes go to the voters' nodes, and reads to the
-//! client's zone. In a further database both go to its replicas, and with one partition writes go to its leader.
+//! Any node accepts any statement, so drivers need no new table when a leader dies. Writes go to voters, and reads to the client's zone.
+//! For a non-default database both go to its replicas, and if it has one partition, writes go to its leader.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ const PARTIAL_LIFETIME: Duration = Duration::from_secs(10);
 /// The lifetime for [`Routing::TableOnly`].
 const SHORT_LIFETIME: Duration = Duration::from_secs(1);
 
-/// How a client can be led to another node.
+/// How a client can be redirected to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Routing {
     Direct,
@@ -117,12 +117,12 @@ pub(super) fn table(
     let members = meta.members.iter().filter_map(|(peer, member)| address(services, serving, *peer, member));
     let alias = route.address.as_deref().filter(|given| is_alias(given, members));
     let addresses = |chosen: Vec<&Server>| match route.address.as_deref() {
-        // What has led the client to the only node leads it there again, whatever that is called elsewhere.
+        // The address that reached the only node will reach it again, whatever the node advertises.
         Some(given) if serving.transactions.router.is_alone() => vec![given.into()],
         _ => alias.into_iter().chain(chosen.iter().map(|server| &*server.address)).map(Arc::from).collect(),
     };
     let [routers, readers, writers] = [routers, readers, writers].map(addresses);
-    // A driver files the table under the name in it, which must be the one that it has asked for.
+    // A driver caches the table under the name in it, which must be the requested one.
     Ok(RoutingTable {
         lifetime,
         database: route.database.clone().unwrap_or_default(),
@@ -140,7 +140,7 @@ struct Roles<'s> {
 }
 
 impl<'s> Roles<'s> {
-    /// Without a zone of its own, a client is taken to be in this node's.
+    /// A client without a zone is assumed to be in this node's.
     fn of(
         servers: &'s [Server],
         own_sickness: Option<Sickness>,
@@ -162,7 +162,7 @@ impl<'s> Roles<'s> {
         Self { routers, readers, writers }
     }
 
-    /// Keeps the servers with a database's replicas, as far as there are any.
+    /// Narrows the roles to the servers with a database's replicas, if there are any.
     fn narrow_to(&mut self, database: &Router) {
         let meta = database.handle.meta();
         let holds =
@@ -235,8 +235,8 @@ fn choose(servers: &[Server], own_sickness: Option<Sickness>) -> Vec<&Server> {
     if chosen.is_empty() { servers.iter().filter(|server| server.is_own).collect() } else { chosen }
 }
 
-/// Drivers tell every node the address that they were given, so that need not be this node's, nor one that lives. Where it is
-/// no present or former member's it is a tunnel's or a balancer's, and may be all the client reaches.
+/// Drivers send their seed address to every node, so it need not be this node's or a live one. If it belongs to no present or former
+/// member, it is a tunnel or a load balancer, and may be all that the client can reach.
 fn is_alias(given: &str, mut members: impl Iterator<Item = String>) -> bool {
     let plain = |address: &str| address.replace("localhost:", "127.0.0.1:");
     members.all(|address| plain(&address) != plain(given))

@@ -24,19 +24,19 @@ use tokio_tungstenite::{
     },
 };
 
-use super::listen::Guest;
+use super::listen::ConnectionContext;
 
 /// A message is buffered whole, also before its sender has logged on. Drivers send each chunk of Bolt as one.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the Bolt bytes of a connection, whether it begins with an HTTP request or not.
-pub(super) async fn accept_if_asked(socket: Box<dyn Socket>, guest: &Guest) -> io::Result<Box<dyn Socket>> {
-    // Later reads are larger than this buffer, and pass it by.
+pub(super) async fn accept_if_upgrade(socket: Box<dyn Socket>, context: &ConnectionContext) -> io::Result<Box<dyn Socket>> {
+    // Later reads are larger than this buffer, and bypass it.
     let mut socket = BufReader::with_capacity(1, socket);
     if socket.fill_buf().await? != b"G" {
         return Ok(Box::new(socket));
     }
-    let has_users = guest.services.serving().is_ok_and(|serving| serving.users.exist());
+    let has_users = context.services.serving().is_ok_and(|serving| serving.users.exist());
     #[expect(clippy::result_large_err, reason = "the library's type")]
     let check_origin = |request: &Request, response: Response| {
         if has_users || request.headers().get_all(ORIGIN).iter().all(|origin| is_loopback(origin.as_bytes()))

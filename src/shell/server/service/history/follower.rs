@@ -24,17 +24,17 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// The pause before a follower looks for further changes, and between two responses without any.
+/// The polling interval for new changes, and the interval between empty responses.
 const POLL: Duration = Duration::from_millis(40);
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// How long a client may take no response before what was read ahead for it is dropped.
+/// How long a client may stall before its read-ahead is dropped.
 const STALL_MAX: Duration = Duration::from_secs(1);
 /// The encoded changes of a response, unless it has only one. Clients accept 4 MiB by default.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
-/// The memory of a response on its way, as a multiple of its encoded size.
+/// The memory of a response in flight, as a multiple of its encoded size.
 const RESPONSE_COPIES: usize = 3;
 /// Responses that the channel and the transport hold for a client that does not read.
-const RESPONSES_UNDER_WAY: usize = 2;
+const RESPONSES_IN_FLIGHT: usize = 2;
 
 /// The responses from a position on.
 pub(super) fn start(
@@ -47,20 +47,20 @@ pub(super) fn start(
     let mut follower = Follower { manager, position, feed, events, sent, follows, sent_at };
     kotoba_runtime::spawn(async move {
         loop {
-            let room = if let Ok(room) = timeout(STALL_MAX, responses.reserve()).await {
-                room
+            let permit = if let Ok(permit) = timeout(STALL_MAX, responses.reserve()).await {
+                permit
             } else {
                 (follower.feed, follower.events) = Default::default();
                 responses.reserve().await
             };
-            let Ok(room) = room else { return };
+            let Ok(permit) = permit else { return };
             let response = tokio::select! {
                 biased;
                 () = responses.closed() => return,
                 response = follower.next() => response,
             };
             let is_last = response.as_ref().map_or(true, |response| response.caught_up && !follows);
-            room.send(response.map_err(|error| errors::status(&error)));
+            permit.send(response.map_err(|error| errors::status(&error)));
             if is_last {
                 return;
             }
@@ -69,10 +69,10 @@ pub(super) fn start(
     ReceiverStream::new(stream)
 }
 
-/// One client's place in the feed.
+/// One client's position in the feed.
 struct Follower {
     manager: Arc<TransactionManager>,
-    /// Behind the last change that was sent.
+    /// The position after the last change that was sent.
     position: FeedPosition,
     feed: Option<FeedReader>,
     /// What is left of the feed's last page.
@@ -117,7 +117,7 @@ impl Follower {
             }
             break Some(feed.reserve(RESPONSE_COPIES * bytes)?);
         };
-        if self.sent.len() == RESPONSES_UNDER_WAY || memory.is_none() {
+        if self.sent.len() == RESPONSES_IN_FLIGHT || memory.is_none() {
             self.sent.pop_front();
         }
         self.sent.extend(memory);

@@ -1,4 +1,4 @@
-//! The gRPC service for the change feed, and for what a node knows of history.
+//! The gRPC service for the change feed and history statistics.
 
 mod follower;
 pub(super) mod usage;
@@ -11,16 +11,16 @@ use kotoba_query::Value;
 use kotoba_rpc::error::ClusterError;
 use tonic::{Request, Response, Status};
 
-use super::{Answers, Services, access::Permit, answer};
+use super::{ResponseStream, Services, access::Permit, answer};
 
 #[tonic::async_trait]
 impl HistoryService for Services {
-    type ChangesStream = Answers<v1::ChangesResponse>;
+    type ChangesStream = ResponseStream<v1::ChangesResponse>;
 
     async fn changes(
         &self,
         request: Request<v1::ChangesRequest>,
-    ) -> Result<Response<Answers<v1::ChangesResponse>>, Status> {
+    ) -> Result<Response<ResponseStream<v1::ChangesResponse>>, Status> {
         answer(self.of(&request).do_changes(request).await)
     }
 
@@ -51,15 +51,15 @@ impl Services {
     async fn do_changes(
         &self,
         request: Request<v1::ChangesRequest>,
-    ) -> Result<Answers<v1::ChangesResponse>, ClusterError> {
+    ) -> Result<ResponseStream<v1::ChangesResponse>, ClusterError> {
         let (serving, permit) = (self.serving()?, Permit::of(&request));
-        let (v1::ChangesRequest { from, follow }, shell) =
+        let (v1::ChangesRequest { from, follow }, manager) =
             (request.into_inner(), Arc::clone(&serving.transactions));
-        shell.drain.admit()?;
+        manager.drain.admit()?;
         let from =
-            (!from.is_empty()).then(|| shell.point_in_time(&Value::String(from.into()))).transpose()?;
-        let position = shell.feed_start(from).await?;
-        let responses = follower::start(shell, position, follow);
+            (!from.is_empty()).then(|| manager.point_in_time(&Value::String(from.into()))).transpose()?;
+        let position = manager.feed_start(from).await?;
+        let responses = follower::start(manager, position, follow);
         // A client that keeps its stream open does not keep the node from stopping.
         let commands = serving.router.handle.commands.clone();
         Ok(self

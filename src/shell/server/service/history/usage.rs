@@ -1,4 +1,4 @@
-//! What history occupies in this node's replicas. A scan measures it when somebody asks, so writes pay nothing for the figure.
+//! The storage that history uses in this node's replicas. It is measured by a scan on demand, so it adds no cost to writes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,9 +10,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// How long a caller waits for a new figure. Then it gets the previous one.
+/// How long a caller waits for a new measurement before it gets the previous one.
 const WAIT: Duration = Duration::from_millis(200);
-/// A figure is kept so many times as long as its scan took.
+/// A measurement is cached for this multiple of its scan's duration.
 const KEPT_FACTOR: u32 = 20;
 
 #[derive(Debug, Default)]

@@ -20,10 +20,10 @@ use super::{Http, Refusal};
 const LIMIT_MAX: usize = 500;
 
 #[derive(Deserialize)]
-struct Question {
+struct CommitsRequest {
     from: Option<String>,
     to: Option<String>,
-    /// The page is the last one of the range, and not the first.
+    /// Whether to return the last page of the range instead of the first.
     #[serde(default)]
     newest: bool,
     limit: usize,
@@ -31,12 +31,12 @@ struct Question {
 
 impl Http {
     pub(super) async fn commits(&self, request: &Parts, body: Body) -> Result<Json, Refusal> {
-        let (viewer, question) = self.admit_question::<Question>(request, body).await?;
+        let (viewer, input) = self.admit_request::<CommitsRequest>(request, body).await?;
         let query = CommitQuery {
-            from: question.from.as_deref().map(timestamp).transpose()?,
-            to: question.to.as_deref().map(timestamp).transpose()?,
-            side: if question.newest { Side::Newest } else { Side::Oldest },
-            limit: question.limit.min(LIMIT_MAX),
+            from: input.from.as_deref().map(timestamp).transpose()?,
+            to: input.to.as_deref().map(timestamp).transpose()?,
+            side: if input.newest { Side::Newest } else { Side::Oldest },
+            limit: input.limit.min(LIMIT_MAX),
         };
         let transactions = &viewer.services.serving()?.transactions;
         let manager = Arc::clone(transactions);

@@ -1,8 +1,8 @@
-//! The files of the page, which are part of the program. They are the same for everybody, and hold no data.
+//! The web console's static files, which are compiled in. They are the same for all users, and hold no data.
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// The type and the content of what is at a path.
+/// The content type and contents of the file at a path.
 pub(super) fn at(path: &str) -> Option<(&'static str, &'static str)> {
     Some(match path {
         "/" => ("text/html; charset=utf-8", include_str!("page/index.html")),

@@ -1,7 +1,8 @@
-//! Who may use the page: nobody whom gRPC would refuse. Data is for users, and like Bolt for loopback while there are none.
+//! Access control for the web console, which admits no one that gRPC would refuse. Data needs a user or, as with Bolt, a loopback
+//! connection while there are no users.
 //!
-//! A browser sends what any site tells it to, from its own machine. So beside the connection, the names count that the browser
-//! believes it talks to (`Host`) and for (`Origin`). There are no cookies: a request has no right that it does not bring itself.
+//! Any site can make a browser send requests from its machine (CSRF, DNS rebinding). So `Host` and `Origin` are checked as well as the
+//! connection. There are no cookies, so a request has no ambient authority.
 
 use std::net::IpAddr;
 
@@ -26,7 +27,7 @@ use tokio::time::timeout;
 use super::{Http, Refusal};
 use crate::service::{Services, databases};
 
-/// What proxies add: the browser is not where the connection comes from.
+/// Headers that proxies add. With one of them, the connection's address is not the browser's.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
 const OTHER_SITE: &str = "Only the node's own page may ask this, with JSON: open it at the node's address.";
@@ -37,24 +38,24 @@ const IN_CLEAR: &str = "The cluster has users, and a password would travel in pl
 const NO_USERS: &str = "The cluster has no users, so queries are served on loopback only: open the page at localhost, or \
                         give the node TLS and add a user with `kotoba-cluster user add NAME`.";
 
-/// Somebody who may see the status.
+/// A client that may see the status.
 pub(super) struct Viewer {
-    /// Those of its database.
+    /// The services of its database.
     pub(super) services: Services,
     pub(super) login: Login,
     /// Why it may see neither data nor statements.
-    pub(super) closed: Option<&'static str>,
+    pub(super) data_denied: Option<&'static str>,
 }
 
 impl Http {
     /// Admits a request for data, and reads its body.
-    pub(super) async fn admit_question<Q: DeserializeOwned>(
+    pub(super) async fn admit_request<Q: DeserializeOwned>(
         &self,
         request: &Parts,
         body: Body,
     ) -> Result<(Viewer, Q), Refusal> {
         let viewer = self.admit(request).await?;
-        if let Some(why) = viewer.closed {
+        if let Some(why) = viewer.data_denied {
             return Err(forbidden(why));
         }
         let Ok(Ok(bytes)) = timeout(PAGE_STATEMENT_MAX, to_bytes(body, STATEMENT_BYTES_MAX)).await else {
@@ -63,15 +64,15 @@ impl Http {
             );
             return Err(Refusal(StatusCode::PAYLOAD_TOO_LARGE, why));
         };
-        let question = serde_json::from_slice(&bytes).map_err(|error| {
+        let input = serde_json::from_slice(&bytes).map_err(|error| {
             Refusal(
                 StatusCode::BAD_REQUEST,
                 format!("The request cannot be read ({error}): reload the page."),
             )
         })?;
-        // Its sender may have taken its time.
+        // Authorize again, since reading the body may have taken long.
         viewer.services.serving()?.users.authorize(&viewer.login, Some(Role::Reader), "the page")?;
-        Ok((viewer, question))
+        Ok((viewer, input))
     }
 
     pub(super) async fn admit(&self, request: &Parts) -> Result<Viewer, Refusal> {
@@ -79,13 +80,13 @@ impl Http {
         let host = request.uri.authority().cloned().or_else(|| text("host")?.parse().ok());
         let host = host.ok_or_else(|| forbidden(OTHER_NAME))?;
         let own_origin = format!("{}://{host}", if self.is_encrypted { "https" } else { "http" });
-        // Before a browser sends this type for another site it asks, and is not allowed to.
+        // This content type needs a CORS preflight, which the node does not grant.
         let is_json = text(header::CONTENT_TYPE.as_str()) == Some("application/json");
         if !is_json || text("origin").is_some_and(|origin| !origin.eq_ignore_ascii_case(&own_origin)) {
             return Err(forbidden(OTHER_SITE));
         }
 
-        // Anybody can point a name of theirs at this node (DNS rebinding). With TLS the browser has checked the name.
+        // Anyone can point a name at this node (DNS rebinding). With TLS the browser has verified the name.
         let ip = host.host().trim_matches(['[', ']']).parse::<IpAddr>();
         let is_named = |name: &str| host.host().eq_ignore_ascii_case(name);
         let is_advertised =
@@ -98,7 +99,7 @@ impl Http {
             && !PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name));
 
         let serving = self.services.serving()?;
-        // Before a password is asked for: the page offers no form then.
+        // Check this before asking for a password, so that the console shows no login form.
         if serving.users.exist() && !is_local && !self.is_encrypted {
             return Err(forbidden(IN_CLEAR));
         }
@@ -114,8 +115,8 @@ impl Http {
         let named = named.unwrap_or(DatabaseRef::Id(DatabaseId::DEFAULT));
         let services = self.services.open_database(&named, &login).await?;
         services.serving()?.users.authorize(&login, Some(Role::Reader), "the page")?;
-        let closed = (!is_local && login.is_anonymous()).then_some(NO_USERS);
-        Ok(Viewer { services, login, closed })
+        let data_denied = (!is_local && login.is_anonymous()).then_some(NO_USERS);
+        Ok(Viewer { services, login, data_denied })
     }
 }
 

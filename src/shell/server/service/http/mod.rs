@@ -1,9 +1,9 @@
-//! What a node's port answers that is no gRPC: probes, metrics, and the page.
+//! The plain HTTP endpoints on the gRPC port: probes, metrics and the web console.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `files`, `page/` | what the browser runs, as it is written |
-//! | `guard` | who may see what |
+//! | `files`, `page/` | the console's static files, served unchanged |
+//! | `guard` | access control |
 //! | `overview` | members, partitions, slow statements |
 //! | `commits` | the stops of the history slider |
 //! | `query`, `sheet`, `picture` | the console's statements, and their bounded results |
@@ -35,7 +35,7 @@ use super::{
     health::{Condition, Health},
 };
 
-/// The page loads nothing from elsewhere, makes no markup of text, and stands in nobody's frame.
+/// The content security policy: no external resources, no markup from strings, and no framing.
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'";
 
@@ -50,8 +50,8 @@ pub(crate) struct Http {
 }
 
 impl Http {
-    /// Answers whatever no gRPC service is there for.
-    pub(crate) fn behind(self, routes: Routes) -> Routes {
+    /// Serves every request that matches no gRPC service.
+    pub(crate) fn add_as_fallback(self, routes: Routes) -> Routes {
         let http = Arc::new(self);
         let service = tower::service_fn(move |request| {
             let http = Arc::clone(&http);
@@ -129,13 +129,13 @@ fn read_options(query: &str) -> Result<QueryOptions, ClusterError> {
     QueryOptions::default().with(value("consistency="), value("max_staleness_ms="))
 }
 
-/// Why the page gets no answer, as it is shown there.
+/// An error response, with the text that the console shows.
 struct Refusal(StatusCode, String);
 
 impl From<ClusterError> for Refusal {
     fn from(error: ClusterError) -> Self {
         match error.code() {
-            // Without a challenge, after which the browser would keep the password and send it unasked.
+            // Send no challenge: the browser would cache the password and send it unasked.
             ErrorCode::Unauthenticated => Self(StatusCode::UNAUTHORIZED, error.what()),
             ErrorCode::DatabaseNotFound => Self(StatusCode::NOT_FOUND, error.report()),
             ErrorCode::PermissionDenied => Self(StatusCode::FORBIDDEN, error.report()),

@@ -1,4 +1,4 @@
-//! What the page shows of the cluster.
+//! The console's cluster overview.
 
 use axum::http::request::Parts;
 use kotoba_db_cluster_proto::v1;
@@ -11,25 +11,25 @@ use crate::service::slow::SlowStatement;
 
 impl Http {
     pub(super) async fn overview(&self, request: &Parts) -> Result<Json, Refusal> {
-        let Viewer { services, login, closed } = self.admit(request).await?;
+        let Viewer { services, login, data_denied } = self.admit(request).await?;
         let serving = services.serving()?;
         let status = services.do_status(v1::StatusRequest::default()).await?.into_inner();
-        // They are of all users.
-        let shows_slow = closed.is_none() && serving.users.allows(&login, Some(Role::Admin));
+        // Slow statements come from all users.
+        let shows_slow = data_denied.is_none() && serving.users.allows(&login, Some(Role::Admin));
         let slow = if shows_slow { serving.slow.latest() } else { Vec::new() };
         let problems = serving.router.handle.health_problems();
         Ok(json!({
             "node": self.services.node_id().0,
             "version": env!("CARGO_PKG_VERSION"),
             "database": *serving.transactions.database().name,
-            "databases": if closed.is_none() { serving.databases.names(&login) } else { Vec::new() },
+            "databases": if data_denied.is_none() { serving.databases.names(&login) } else { Vec::new() },
             "serving": status.serving,
             "waiting_for": status.waiting_for,
             "problems": problems.iter().map(|problem| format!("{problem}; next: {}", problem.advice())).collect::<Json>(),
             "partition_count": status.partition_count,
             "replication_factor": status.replication_factor,
             "nodes": status.nodes.iter().map(node).collect::<Json>(),
-            "closed": closed,
+            "closed": data_denied,
             "shows_slow": shows_slow,
             "slow_ms": serving.logs.slow_threshold.as_millis(),
             "slow": slow.iter().map(statement).collect::<Json>(),
@@ -47,7 +47,7 @@ fn node(node: &v1::NodeStatus) -> Json {
 }
 
 fn statement(slow: &SlowStatement) -> Json {
-    let through = match slow.call {
+    let protocol = match slow.call {
         Call::BoltRun => "Bolt",
         Call::PageRun => "page",
         _ => "gRPC",
@@ -55,7 +55,7 @@ fn statement(slow: &SlowStatement) -> Json {
     json!({
         "at": slow.ended.as_millis(),
         "ms": slow.took.as_millis(),
-        "through": through,
+        "through": protocol,
         "failed": slow.ending == Ending::Failed,
         "outline": slow.outline,
     })

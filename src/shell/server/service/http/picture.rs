@@ -13,7 +13,7 @@ pub(super) struct Picture {
     relationships: Vec<Edge>,
     is_cut: bool,
     #[serde(skip)]
-    places: BTreeMap<NodeId, usize>,
+    indexes: BTreeMap<NodeId, usize>,
     #[serde(skip)]
     drawn: BTreeSet<RelationshipId>,
 }
@@ -26,7 +26,7 @@ struct Vertex {
     properties: Option<Vec<Property>>,
 }
 
-/// Its ends are places among the nodes.
+/// Its endpoints are indexes into the nodes.
 #[derive(Serialize)]
 struct Edge {
     cid: String,
@@ -53,19 +53,19 @@ fn properties(map: &Map) -> Vec<Property> {
 }
 
 impl Picture {
-    fn place(&mut self, id: NodeId) -> Option<usize> {
-        if !self.places.contains_key(&id) && self.nodes.len() < PAGE_NODES_MAX {
-            self.places.insert(id, self.nodes.len());
+    fn index(&mut self, id: NodeId) -> Option<usize> {
+        if !self.indexes.contains_key(&id) && self.nodes.len() < PAGE_NODES_MAX {
+            self.indexes.insert(id, self.nodes.len());
             self.nodes.push(Vertex { cid: Cid::from_digest(id.0).to_string(), ..Vertex::default() });
         }
-        let place = self.places.get(&id).copied();
-        self.is_cut |= place.is_none();
-        place
+        let index = self.indexes.get(&id).copied();
+        self.is_cut |= index.is_none();
+        index
     }
 
     pub(super) fn add_node(&mut self, node: &Node) {
-        let Some(place) = self.place(node.id) else { return };
-        let vertex = &mut self.nodes[place];
+        let Some(index) = self.index(node.id) else { return };
+        let vertex = &mut self.nodes[index];
         if vertex.properties.is_none() {
             vertex.labels = node.labels.iter().map(ToString::to_string).collect();
             vertex.properties = Some(properties(&node.properties));
@@ -78,7 +78,7 @@ impl Picture {
         }
         if self.relationships.len() == PAGE_ROWS_MAX {
             self.is_cut = true;
-        } else if let Some((start, end)) = self.place(relationship.start).zip(self.place(relationship.end)) {
+        } else if let Some((start, end)) = self.index(relationship.start).zip(self.index(relationship.end)) {
             self.relationships.push(Edge {
                 cid: Cid::from_digest(relationship.id.0).to_string(),
                 start,

@@ -1,4 +1,4 @@
-//! The page's console: one statement, as a transaction of its own.
+//! Runs a console statement in its own transaction.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,13 +22,13 @@ use super::{Http, Refusal, guard::Viewer, sheet::Sheet};
 use crate::service::{recorder::StatementRecorder, transact};
 
 /// Rows that are read at a time.
-const ROWS: usize = 128;
-/// There is one.
+const BATCH_ROWS: usize = 128;
+/// The id of the only result.
 const RESULT: u64 = 0;
 const ACCESS_MODE: &str = "Neo.ClientError.Statement.AccessMode";
 
 #[derive(Deserialize)]
-struct Question {
+struct QueryRequest {
     statement: String,
     #[serde(default)]
     writes: bool,
@@ -44,10 +44,10 @@ struct Question {
 
 impl Http {
     pub(super) async fn query(&self, request: &Parts, body: Body) -> Result<Json, Refusal> {
-        let (Viewer { services, login, .. }, question) =
-            self.admit_question::<Question>(request, body).await?;
+        let (Viewer { services, login, .. }, input) =
+            self.admit_request::<QueryRequest>(request, body).await?;
         let serving = services.serving()?;
-        let as_of = question
+        let as_of = input
             .as_of
             .as_deref()
             .map(|text| serving.transactions.point_in_time(&Value::String(text.into())));
@@ -56,30 +56,30 @@ impl Http {
         let client = Client::new(Protocol::Http, login.clone(), net::client_address(&request.extensions));
         let mut session = Session::new(Arc::clone(&serving.transactions), client);
         let mut recorder = StatementRecorder::new(serving, Call::PageRun, &session);
-        if question.background && !question.writes {
+        if input.background && !input.writes {
             recorder.count_as_console_reads();
         }
         let limit = serving
             .transactions
             .default_timeout()
             .map_or(PAGE_STATEMENT_MAX, |limit| limit.min(PAGE_STATEMENT_MAX));
-        let terms = BeginOptions {
+        let options = BeginOptions {
             timeout: Some(limit),
-            only_reads: !question.writes,
-            effect_max: (!question.writes).then_some(Effect::Read),
+            only_reads: !input.writes,
+            effect_max: (!input.writes).then_some(Effect::Read),
             as_of,
             ..BeginOptions::default()
         };
         let running = async move {
-            let result = run(&mut session, &mut recorder, question, terms).await;
+            let result = run(&mut session, &mut recorder, input, options).await;
             recorder.follow(&session);
             recorder.end(&result);
             result
         };
-        // Where the browser leaves, this is dropped, and the statement ends wherever it is.
+        // If the browser disconnects, this future is dropped, which cancels the statement.
         let result = serving.transactions.job(Box::pin(running)).await?;
         let mut answer = result
-            .map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error, terms, limit)))?;
+            .map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error, options, limit)))?;
         // The statement may have created the first user, whom the login then stands for, or have dropped its own.
         answer["user"] = serving.users.allows(&login, None).then(|| login.name()).into();
         Ok(answer)
@@ -89,16 +89,16 @@ impl Http {
 async fn run(
     session: &mut Session,
     recorder: &mut StatementRecorder,
-    question: Question,
-    terms: BeginOptions,
+    input: QueryRequest,
+    options: BeginOptions,
 ) -> Result<Json, Error> {
     let (began, mut sheet) = (Instant::now(), Sheet::default());
-    let parameters = parameters(session, recorder, question.parameters.trim(), terms).await?;
-    recorder.begin(&question.statement, &parameters);
-    let columns = session.run_alone(terms, Map::new(), RESULT, &question.statement, parameters).await?;
+    let parameters = parameters(session, recorder, input.parameters.trim(), options).await?;
+    recorder.begin(&input.statement, &parameters);
+    let columns = session.run_alone(options, Map::new(), RESULT, &input.statement, parameters).await?;
     let as_of = session.chosen_snapshot(RESULT);
     let (summary, is_cut) = loop {
-        let (batch, end) = session.next(RESULT, ROWS).await?;
+        let (batch, end) = session.next(RESULT, BATCH_ROWS).await?;
         let is_cut = batch.rows.iter().any(|row| sheet.add(row).is_err());
         match end {
             Some(summary) => break (summary, is_cut),
@@ -134,23 +134,23 @@ async fn parameters(
     session: &mut Session,
     recorder: &mut StatementRecorder,
     text: &str,
-    terms: BeginOptions,
+    options: BeginOptions,
 ) -> Result<Map, Error> {
     let value = match serde_json::from_str(if text.is_empty() { "{}" } else { text }) {
         Ok(json) => Some(from_json(json)),
         Err(_) => {
-            let (terms, statement) = (
-                BeginOptions { only_reads: true, effect_max: Some(Effect::Read), ..terms },
+            let (options, statement) = (
+                BeginOptions { only_reads: true, effect_max: Some(Effect::Read), ..options },
                 format!("RETURN\n{text}\nAS parameters"),
             );
             recorder.begin(&statement, &Map::new());
-            let started = session.run_alone(terms, Map::new(), RESULT, &statement, Map::new()).await;
-            let place = |error: Error| match error.code {
+            let started = session.run_alone(options, Map::new(), RESULT, &statement, Map::new()).await;
+            let in_parameters = |error: Error| match error.code {
                 ACCESS_MODE => invalid("The parameters may only read: move the write into the statement."),
                 _ => Error { message: format!("In the parameters: {}", error.message), ..error },
             };
-            started.map_err(place)?;
-            let (batch, end) = session.next(RESULT, ROWS).await.map_err(place)?;
+            started.map_err(in_parameters)?;
+            let (batch, end) = session.next(RESULT, BATCH_ROWS).await.map_err(in_parameters)?;
             if end.is_none() {
                 session.close(RESULT).await?;
             }
@@ -169,9 +169,9 @@ fn invalid(message: &str) -> Error {
 }
 
 /// The advice for drivers does not help where the console has set the options. The console matches "The statement writes".
-fn explain(error: &Error, terms: BeginOptions, limit: Duration) -> String {
+fn explain(error: &Error, options: BeginOptions, limit: Duration) -> String {
     match error.code {
-        ACCESS_MODE if terms.only_reads || terms.as_of.is_some() => {
+        ACCESS_MODE if options.only_reads || options.as_of.is_some() => {
             "The statement writes: tick \"Allow writes\" to run it.".to_owned()
         }
         "Neo.ClientError.Transaction.TransactionTimedOut" => format!(

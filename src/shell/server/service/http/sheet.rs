@@ -1,7 +1,7 @@
 //! A result as the page shows it: cells as text, and the nodes and relationships in them.
 //!
-//! Text, since a browser rounds large integers. Its length is bounded while it is written: a list may hold one large value a
-//! million times and take hardly any memory before.
+//! Cells are text, since a browser rounds large integers. The length is bounded during formatting, because a list that shares one large
+//! value a million times takes little memory until then.
 
 use std::fmt::{self, Write as _};
 
@@ -12,9 +12,9 @@ use serde_json::Value as Json;
 
 use super::picture::Picture;
 
-/// What a cell takes of the budget beside its text: empty ones are not free.
+/// The fixed cost of a cell, so that empty ones count too.
 const CELL_BYTES: usize = 16;
-/// The same for a node or a relationship, whose JSON has element ids.
+/// The fixed cost of a node or a relationship, whose JSON has element ids.
 const ENTITY_BYTES: usize = 128;
 
 /// The rows so far.
@@ -24,7 +24,7 @@ pub(super) struct Sheet {
     /// The rows that fit whole, as `query --output json` has them.
     pub(super) json: Vec<String>,
     pub(super) picture: Picture,
-    /// The one that is being written.
+    /// The cell that is being written.
     cell: String,
     bytes: usize,
 }
@@ -33,7 +33,7 @@ impl Sheet {
     /// Adds a row.
     ///
     /// # Errors
-    /// Where it does not fit as a whole.
+    /// If it does not fit as a whole.
     pub(super) fn add(&mut self, row: &[Value]) -> fmt::Result {
         if self.rows.len() == PAGE_ROWS_MAX {
             return Err(fmt::Error);

@@ -1,4 +1,4 @@
-//! Transactions: for clients, statement by statement, and what other nodes ask for theirs.
+//! The `Transact` stream, which runs a client's statements in sequence.
 
 mod route;
 
@@ -36,12 +36,12 @@ use tonic::{Request, Status, Streaming};
 
 pub(super) use self::route::TransactionRoutes;
 use super::{
-    Answers, Services, access::Permit, fairness::taking_turns, recorder::StatementRecorder, timing::Stopwatch,
+    ResponseStream, Services, access::Permit, fairness::with_yielding, recorder::StatementRecorder, timing::Stopwatch,
 };
 
-/// Answers that wait for the network, of one stream. When it does not take them no more rows are read.
-const ANSWERS_WAITING_MAX: usize = 4;
-/// Rows of one answer, at most.
+/// The responses that one stream may buffer. While the buffer is full, no more rows are read.
+const RESPONSE_QUEUE_CAPACITY: usize = 4;
+/// The maximum number of rows in one response.
 const ROWS_MAX: usize = 1000;
 
 /// An encoded `TransactResponse`.
@@ -59,7 +59,7 @@ enum Command {
 }
 
 impl Services {
-    fn do_transact(&self, request: Request<Streaming<Bytes>>) -> Result<Answers<Encoded>, ClusterError> {
+    fn do_transact(&self, request: Request<Streaming<Bytes>>) -> Result<ResponseStream<Encoded>, ClusterError> {
         let (serving, permit) = (self.serving()?, Permit::of(&request));
         serving.transactions.drain.admit()?;
         let options = read_level::read_options(request.metadata())?;
@@ -69,33 +69,33 @@ impl Services {
         // A client that keeps its stream open does not keep the node from stopping.
         let commands = serving.router.handle.commands.clone();
         let requests = Box::pin(request.into_inner().take_until(async move { commands.closed().await }));
-        let (answers, mut waiting) = mpsc::channel(ANSWERS_WAITING_MAX);
+        let (responses, mut waiting) = mpsc::channel(RESPONSE_QUEUE_CAPACITY);
         let session = Session::new(Arc::clone(&serving.transactions), client);
-        let dialogue = Box::new(Dialogue {
+        let handler = Box::new(TransactStream {
             shared: Arc::clone(&serving.router.handle.shared),
             recorder: StatementRecorder::new(serving, Call::TransactRun, &session),
             transactions: Arc::clone(&serving.transactions),
             session,
             options,
             wants_notifications,
-            answers,
+            responses,
         });
         let job = serving
             .transactions
             .scheduler
-            .spawn_client(|runner| taking_turns(dialogue.run(runner, requests)));
-        let answers = stream::poll_fn(move |context| {
-            // When the client is gone this is dropped, and its statement ends wherever it is.
+            .spawn_client(|runner| with_yielding(handler.run(runner, requests)));
+        let responses = stream::poll_fn(move |context| {
+            // If the client disconnects, the job is dropped, which cancels its statement.
             let _job = &job;
             waiting.poll_recv(context)
         });
-        // A drop ends only the transaction: the statement may be the one that drops the database.
-        Ok(self.of_layout(LayoutId::GENESIS)?.while_permitted(permit, Box::pin(answers)))
+        // Dropping the database ends only the transaction, not the stream: this statement may be the one that drops it.
+        Ok(self.of_layout(LayoutId::GENESIS)?.while_permitted(permit, Box::pin(responses)))
     }
 }
 
-/// One client's statements, one after the other.
-struct Dialogue {
+/// The handler of one client's stream.
+struct TransactStream {
     shared: Arc<Shared>,
     recorder: StatementRecorder,
     transactions: Arc<TransactionManager>,
@@ -103,10 +103,10 @@ struct Dialogue {
     /// Its bookmark includes the statements so far.
     options: QueryOptions,
     wants_notifications: bool,
-    answers: mpsc::Sender<Result<Encoded, Status>>,
+    responses: mpsc::Sender<Result<Encoded, Status>>,
 }
 
-impl Dialogue {
+impl TransactStream {
     async fn run(
         mut self: Box<Self>,
         runner: RunnerHandle,
@@ -120,12 +120,12 @@ impl Dialogue {
             };
             let Some(request) = request else {
                 if self.transactions.has_stopped() {
-                    // Answers a request that is on its way, whose outcome the client could not know otherwise.
+                    // Fail any request in transit, whose outcome would otherwise be unknown to the client.
                     let Failure { code, message } = failure(stopping());
                     let refusal =
                         encode(Answer::Error(v1::StatementError { code: code.to_owned(), message }));
                     self.session.roll_back();
-                    let _ = self.answers.send(Ok(Encoded { bytes: refusal, _memory: None })).await;
+                    let _ = self.responses.send(Ok(Encoded { bytes: refusal, _memory: None })).await;
                 }
                 return;
             };
@@ -137,7 +137,7 @@ impl Dialogue {
             }
         };
         self.session.roll_back();
-        let _ = self.answers.send(Err(errors::of_transport(&status).unwrap_or(status))).await;
+        let _ = self.responses.send(Err(errors::of_transport(&status).unwrap_or(status))).await;
     }
 
     /// Answers a request. An error ends the stream.
@@ -152,16 +152,16 @@ impl Dialogue {
                 Err(failure) => Ok(Err(failure)),
             });
         let decoded = decoding.await.map_err(|error| errors::status(&error))?;
-        let answered = match decoded.map_err(|error| Status::internal(error.to_string()))? {
-            Ok(command) => self.answer(command).await,
+        let result = match decoded.map_err(|error| Status::internal(error.to_string()))? {
+            Ok(command) => self.execute(command).await,
             Err(failure) => Err(failure.into()),
         };
         self.recorder.follow(&self.session);
-        self.recorder.end(&answered);
-        let last = match answered {
+        self.recorder.end(&result);
+        let last = match result {
             Ok(summary) => Answer::Summary(self.with_freshness(summary)),
             Err(error) => {
-                // A part of it may have been done.
+                // The statement may have been partly executed.
                 self.session.roll_back();
                 Answer::Error(v1::StatementError { code: error.code.to_owned(), message: error.message })
             }
@@ -181,7 +181,7 @@ impl Dialogue {
         summary
     }
 
-    async fn answer(&mut self, command: Command) -> Result<v1::Summary, Error> {
+    async fn execute(&mut self, command: Command) -> Result<v1::Summary, Error> {
         match command {
             Command::Begin => {
                 self.recorder.begin_boundary("begin");
@@ -203,7 +203,7 @@ impl Dialogue {
     }
 
     async fn statement(&mut self, text: &str, parameters: Map) -> Result<v1::Summary, Error> {
-        /// There is one at a time.
+        /// Only one result is open at a time.
         const RESULT: u64 = 0;
         self.recorder.begin(text, &parameters);
         let columns = if self.session.is_in_transaction() {
@@ -236,8 +236,8 @@ impl Dialogue {
     async fn send(&mut self, bytes: Vec<u8>, memory: Option<Arc<Share>>) {
         tokio::select! {
             biased;
-            // After an error the client is gone, so the dialogue is about to be dropped.
-            Ok(()) = self.answers.send(Ok(Encoded { bytes, _memory: memory })) => {}
+            // A send error means that the client is gone, so this handler is about to be dropped.
+            Ok(()) = self.responses.send(Ok(Encoded { bytes, _memory: memory })) => {}
             never = self.session.watch() => match never {},
         }
     }

@@ -169,7 +169,7 @@ impl Shape {
     }
 }
 
-/// The memory that decoding a `TransactRequest` takes, about.
+/// Estimates the memory that decoding a `TransactRequest` takes.
 pub(super) fn decoded_bytes(request: &[u8]) -> usize {
     /// The decoder's own limit.
     const DEPTH_MAX: u32 = 100;

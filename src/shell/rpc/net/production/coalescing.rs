@@ -1,10 +1,10 @@
-//! Lets small messages share a system call.
+//! Write coalescing: small messages share a system call.
 //!
-//! On a socket that takes vectors `h2` writes each message of 256 bytes or more by itself; on others it gathers those below
-//! 1 KiB. It asks once, before a byte has gone in each direction, and the socket denies it until then. Later it asks at each
-//! write, so large messages still leave without a copy.
+//! If a socket supports vectored writes, `h2` writes each message of 256 bytes or more separately; otherwise it coalesces those below 1
+//! KiB. It chooses the threshold once, before the first read and write, so this wrapper denies support until then. `h2` asks again for each
+//! write, so large messages are still sent without a copy.
 //!
-//! A write also waits for the tasks that are ready, which may add messages: see [`Batching`].
+//! A write also yields to ready tasks, which may add messages: see [`Batching`].
 
 use std::{
     io,
@@ -18,20 +18,20 @@ use tonic::transport::server::Connected;
 
 use super::Socket;
 
-pub(super) struct Gathering<S> {
+pub(super) struct CoalescingWriter<S> {
     socket: S,
     was_read: bool,
     was_written: bool,
     batching: Batching,
 }
 
-impl<S> Gathering<S> {
+impl<S> CoalescingWriter<S> {
     pub(super) fn new(socket: S) -> Self {
         Self { socket, was_read: false, was_written: false, batching: Batching::default() }
     }
 }
 
-impl<S: Connected> Connected for Gathering<S> {
+impl<S: Connected> Connected for CoalescingWriter<S> {
     type ConnectInfo = S::ConnectInfo;
 
     fn connect_info(&self) -> S::ConnectInfo {
@@ -39,7 +39,7 @@ impl<S: Connected> Connected for Gathering<S> {
     }
 }
 
-impl<S: Socket> AsyncRead for Gathering<S> {
+impl<S: Socket> AsyncRead for CoalescingWriter<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -50,7 +50,7 @@ impl<S: Socket> AsyncRead for Gathering<S> {
     }
 }
 
-impl<S: Socket> AsyncWrite for Gathering<S> {
+impl<S: Socket> AsyncWrite for CoalescingWriter<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
