@@ -253,10 +253,11 @@ impl Node {
                 });
             }
             NodeInput::DiskFull(full) => {
-                let groups: Vec<_> = self.groups.keys().copied().collect();
-                for group in
-                    groups.into_iter().take(if mutant!(DiskFullReachesOneGroup) { 1 } else { usize::MAX })
-                {
+                let mut groups: Vec<_> = self.groups.keys().copied().collect();
+                if mutant!(DiskFullReachesOneGroup) {
+                    groups.truncate(1);
+                }
+                for group in groups {
                     self.step(now, group, &Input::DiskFull(full));
                 }
             }
@@ -373,9 +374,11 @@ impl Node {
         }
         let deadline = entry.replica.deadline();
         if deadline != entry.deadline {
-            let taken = |at: &Instant| self.deadlines.iter().any(|(other, _)| other == at);
-            let timer = deadline.filter(|at| !mutant!(EqualDeadlineLosesTimer) || !taken(at));
-            self.deadlines.extend(timer.map(|at| (at, group)));
+            let mut timer = deadline.map(|at| (at, group));
+            if mutant!(EqualDeadlineLosesTimer) {
+                timer = timer.filter(|(at, _)| self.deadlines.iter().all(|(other, _)| other != at));
+            }
+            self.deadlines.extend(timer);
             if let Some(at) = core::mem::replace(&mut entry.deadline, deadline) {
                 self.deadlines.remove(&(at, group));
             }

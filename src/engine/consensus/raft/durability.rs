@@ -308,7 +308,7 @@ impl Replica {
         let is_candidate = matches!(self.role, Role::Candidate(_));
         let outputs = &mut self.outputs;
         self.durability.held.retain(|(waits_for, message)| {
-            let due = *waits_for <= settled + u64::from(mutant!(MessageReleasedOneWriteEarly));
+            let due = *waits_for <= settled || mutant!(MessageReleasedOneWriteEarly) && *waits_for == settled + 1;
             // Drop messages of an earlier term, and vote requests of a replica that is no longer a candidate, whose log may have
             // changed since.
             let is_vote_request = matches!(message.body, Body::RequestVote(_));

@@ -116,14 +116,15 @@ impl Replica {
         self.wake(now);
         self.probe_hibernating_leader(now);
         let is_transfer = request.reason == CampaignReason::Transfer && !mutant!(StickinessBlocksTransfer);
-        let stepped_down = self.leader_is_campaigning(from, &request);
-        let promised = self.promise_forbids_vote(now, &request) && !stepped_down;
-        if promised || self.has_live_leader(now) && !is_transfer && !mutant!(NoLeaderStickiness) && !stepped_down {
+        let sticks_to_leader = self.has_live_leader(now) && !is_transfer && !mutant!(NoLeaderStickiness);
+        let promised = self.promise_forbids_vote(now, &request);
+        if (sticks_to_leader || promised) && !self.leader_is_campaigning(from, &request) {
             // Reply anyway, so that a candidate with a stale term learns the current one.
             self.send_vote_reply(from, &request, Vote::Refused);
             return;
         }
-        if (request.ballot == VoteKind::Vote || mutant!(PreVoteRaisesTerm)) && request.campaign_term > self.term() {
+        let may_raise_term = request.ballot == VoteKind::Vote || mutant!(PreVoteRaisesTerm);
+        if may_raise_term && request.campaign_term > self.term() {
             self.adopt_term(now, request.campaign_term);
         }
         if mutant!(PreVoteResetsElectionTimer) && request.ballot == VoteKind::PreVote {
@@ -169,19 +170,20 @@ impl Replica {
             // A voter with a stalled disk could not follow up with a real vote. Its pre-votes would keep encouraging a candidate
             // that cannot win, which disrupts the one that can.
             VoteKind::PreVote => {
-                request.campaign_term > self.term()
-                    && (!self.is_stalled(now) || mutant!(StalledVoterGrantsPreVote))
+                let stalled = self.is_stalled(now) && !mutant!(StalledVoterGrantsPreVote);
+                request.campaign_term > self.term() && !stalled
             }
             VoteKind::Vote => {
-                let is_same_candidate = |vote| vote == from || mutant!(VoteTwiceInTerm);
-                request.campaign_term == self.term() && self.hard_state.vote.is_none_or(is_same_candidate)
+                let voted_for_other =
+                    self.hard_state.vote.is_some_and(|vote| vote != from) && !mutant!(VoteTwiceInTerm);
+                request.campaign_term == self.term() && !voted_for_other
             }
         };
         // The election restriction (paper, section 5.4.1): a candidate that lacks a committed entry cannot get a quorum.
         let is_up_to_date = request.last.is_up_to_date_with(self.log.last());
         self.needed_as_candidate |= !is_up_to_date && !self.configuration().is_voter(self.settings.id);
-        let granted = (!self.damaged || mutant!(DamagedReplicaVotes)) && can_vote && is_up_to_date;
-        if granted { Vote::Granted } else { Vote::Refused }
+        let damaged = self.damaged && !mutant!(DamagedReplicaVotes);
+        if can_vote && is_up_to_date && !damaged { Vote::Granted } else { Vote::Refused }
     }
 
     fn grant_vote(&mut self, now: Now, to: ReplicaId) {

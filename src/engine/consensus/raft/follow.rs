@@ -67,18 +67,22 @@ impl Replica {
             let payload = payload.expect("checked above");
             self.extend(now, append, matching, payload);
         }
-        if mutant!(StaleAppendTruncatesLog) && last >= self.commit && last < self.log.last().index {
-            self.truncate(last.next());
-            self.write(now, Change { truncate_from: Some(last.next()), ..Change::default() });
+        // A delayed append may end before entries that are already verified, and must leave them alone.
+        let mut verified = last.max(self.verified());
+        if mutant!(StaleAppendTruncatesLog) {
+            verified = last;
+            if last >= self.commit && last < self.log.last().index {
+                self.truncate(last.next());
+                self.write(now, Change { truncate_from: Some(last.next()), ..Change::default() });
+            }
         }
-        let verified = if mutant!(StaleAppendTruncatesLog) { last } else { last.max(self.verified()) };
         self.following_mut().verified = Some(verified);
         // Cap at the verified prefix and not at the last index: later entries may differ from the leader's.
-        self.learn_commit(append.commit.min(if mutant!(FollowerCommitsUnverified) {
-            self.log.last().index
-        } else {
-            verified
-        }));
+        let mut commit = append.commit.min(verified);
+        if mutant!(FollowerCommitsUnverified) {
+            commit = append.commit.min(self.log.last().index);
+        }
+        self.learn_commit(commit);
         self.reply_to_append(last);
     }
 
@@ -87,8 +91,11 @@ impl Replica {
         if append.prev == self.log.last() {
             return Some(append.prev.index);
         }
-        let skips_check = mutant!(AppendSkipsPrevTermCheck) && append.prev.index <= self.log.last().index;
-        let mut matching = if self.log.holds(append.prev) || skips_check {
+        let mut holds_prev = self.log.holds(append.prev);
+        if mutant!(AppendSkipsPrevTermCheck) {
+            holds_prev |= append.prev.index <= self.log.last().index;
+        }
+        let mut matching = if holds_prev {
             append.prev.index
         } else if append.prev.index < self.commit {
             // Committed entries match every leader's log, even if they are purged here.
@@ -205,14 +212,13 @@ impl Replica {
     /// the local write completes. If it were applied then, a crash could leave the state machine ahead of the log.
     #[inline(always)]
     pub(super) fn announce_commit(&mut self) {
-        let ready = if mutant!(ApplyBeforeLocallyDurable) {
-            self.commit
-        } else {
-            self.commit.min(self.durability.durable())
-        };
+        let mut ready = self.commit.min(self.durability.durable());
+        if mutant!(ApplyBeforeLocallyDurable) {
+            ready = self.commit;
+        }
         // Entries after a snapshot can be applied only once the snapshot is installed.
-        if ready > self.announced && (mutant!(ApplyDuringSnapshotInstall) || !self.durability.is_installing())
-        {
+        let installing = self.durability.is_installing() && !mutant!(ApplyDuringSnapshotInstall);
+        if ready > self.announced && !installing {
             self.announced = ready;
             if self.settings.witness {
                 self.compact_as_witness();
@@ -224,9 +230,11 @@ impl Replica {
 
     /// Acknowledges an append that ends at `last` if all of it is durable. Otherwise `acknowledge` does so when the write completes.
     fn reply_to_append(&mut self, last: Index) {
-        let already_acknowledged =
-            mutant!(DuplicateAppendNotAcked) && self.acknowledgeable() <= self.following_mut().acknowledged;
-        if self.acknowledgeable() >= last && !already_acknowledged {
+        let mut replies_now = self.acknowledgeable() >= last;
+        if mutant!(DuplicateAppendNotAcked) {
+            replies_now &= self.acknowledgeable() > self.following_mut().acknowledged;
+        }
+        if replies_now {
             self.send_acknowledgement();
         }
     }
@@ -244,10 +252,13 @@ impl Replica {
     /// The highest index to acknowledge. Leader Completeness: only entries that match the leader's log and are durable may count
     /// towards a quorum.
     fn acknowledgeable(&self) -> Index {
-        let verified =
-            if mutant!(AckIncludesUnverifiedSuffix) { self.log.last().index } else { self.verified() };
-        let durable =
-            if mutant!(AckBeforeDurable) { self.log.last().index } else { self.durability.durable() };
+        let (mut verified, mut durable) = (self.verified(), self.durability.durable());
+        if mutant!(AckIncludesUnverifiedSuffix) {
+            verified = self.log.last().index;
+        }
+        if mutant!(AckBeforeDurable) {
+            durable = self.log.last().index;
+        }
         verified.min(durable)
     }
 
@@ -281,10 +292,12 @@ impl Replica {
         let following = self.following_mut();
         following.round = following.round.max(round);
         let (leader, verified) = (following.leader, following.verified);
-        if let Some(verified) =
-            verified.max(Some(self.log.last().index).filter(|_| mutant!(FollowerCommitsUnverified)))
-        {
-            self.learn_commit(heartbeat.commit.min(verified));
+        let mut committable = verified;
+        if mutant!(FollowerCommitsUnverified) {
+            committable = verified.max(Some(self.log.last().index));
+        }
+        if let Some(committable) = committable {
+            self.learn_commit(heartbeat.commit.min(committable));
         }
         if !heartbeat.silence.is_zero() && verified == Some(self.log.last().index) {
             self.hibernate_as_follower(heartbeat.silence);

@@ -148,10 +148,10 @@ impl Replica {
     fn passes_quorum_check(&self, now: Now) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let timing = self.settings.timing;
-        let stalled = self.is_stalled(now);
-        let heard = mutant!(CheckQuorumSkipped)
-            || now.monotonic.since(self.quorum_last_heard(leader, now)) < timing.election;
-        (!stalled || mutant!(StalledLeaderKeepsLeading)) && heard
+        let has_quorum = now.monotonic.since(self.quorum_last_heard(leader, now)) < timing.election
+            || mutant!(CheckQuorumSkipped);
+        let stalled = self.is_stalled(now) && !mutant!(StalledLeaderKeepsLeading);
+        has_quorum && !stalled
     }
 
     /// The latest time since which a quorum has responded.
@@ -487,7 +487,8 @@ impl Replica {
         let agreed = self.cap_by_full_copies(leader, agreed);
         // Leader Completeness: an entry of an earlier term is never committed by counting replicas, only along with one of the
         // current term (paper, figure 8).
-        if agreed <= self.commit || agreed < leader.first_of_term && !mutant!(CommitOldTermByCount) {
+        let is_of_earlier_term = agreed < leader.first_of_term && !mutant!(CommitOldTermByCount);
+        if agreed <= self.commit || is_of_earlier_term {
             return;
         }
         if leader.old_lease_until.is_some_and(|at| now.monotonic < at) {
@@ -508,17 +509,13 @@ impl Replica {
     #[inline(always)]
     pub(super) fn match_index(&self, leader: &Leader, voter: ReplicaId) -> Index {
         // A leader that has removed itself is not among the voters, so it does not count (thesis, section 4.2.2).
-        let seat = if mutant!(RemovedLeaderCountsItself) && !self.configuration().is_voter(self.settings.id) {
-            self.configuration().voters[0]
-        } else {
-            self.settings.id
-        };
-        if voter == seat {
-            if mutant!(LeaderCountsUnflushedEntries) {
-                self.log.last().index
-            } else {
-                self.durability.durable()
-            }
+        let mut is_leader = voter == self.settings.id;
+        if mutant!(RemovedLeaderCountsItself) && !self.configuration().is_voter(self.settings.id) {
+            is_leader = voter == self.configuration().voters[0];
+        }
+        if is_leader {
+            let durable = self.durability.durable();
+            if mutant!(LeaderCountsUnflushedEntries) { self.log.last().index } else { durable }
         } else {
             leader.progress(voter).map_or(Index::ZERO, |progress| progress.matched)
         }

@@ -90,10 +90,8 @@ impl Replica {
     pub(super) fn start_waiting_reads(&mut self, now: Now) {
         let commit = self.commit;
         let Role::Leader(leader) = &self.role else { return };
-        if leader.reads.queued.is_empty()
-            || !leader.reads.confirming.is_empty()
-            || commit < leader.first_of_term && !mutant!(ReadIndexBeforeTermCommit)
-        {
+        let commit_is_current = commit >= leader.first_of_term || mutant!(ReadIndexBeforeTermCommit);
+        if leader.reads.queued.is_empty() || !leader.reads.confirming.is_empty() || !commit_is_current {
             return;
         }
         if !mutant!(ReadUsesPreviousRound) {

@@ -39,12 +39,15 @@ impl Replica {
             self.on_request_vote(now, from, *request);
             return;
         }
-        let accepts_stale = mutant!(StaleTermChunkAccepted) && matches!(body, Body::SnapshotChunk(_));
-        let ignores_term = mutant!(PreVoteRejectionTermIgnored)
-            && matches!(body, Body::RequestVoteReply(reply) if reply.ballot == VoteKind::PreVote && !reply.granted);
-        let ignores_term = ignores_term || mutant!(LeaderIgnoresHigherTerm) && matches!(self.role, Role::Leader(_));
         // A later term turns any role into a follower.
-        if term > self.term() && !ignores_term {
+        let mut is_later = term > self.term();
+        if mutant!(PreVoteRejectionTermIgnored) {
+            is_later &= !matches!(body, Body::RequestVoteReply(reply) if reply.ballot == VoteKind::PreVote && !reply.granted);
+        }
+        if mutant!(LeaderIgnoresHigherTerm) {
+            is_later &= !matches!(self.role, Role::Leader(_));
+        }
+        if is_later {
             self.adopt_term(now, term);
         }
         // A repair request is served in any term: its sender may be terms behind, and the entries do not depend on the current term.
@@ -53,7 +56,11 @@ impl Replica {
         {
             return;
         }
-        if term < self.term() && !accepts_stale {
+        let mut is_stale = term < self.term();
+        if mutant!(StaleTermChunkAccepted) {
+            is_stale &= !matches!(body, Body::SnapshotChunk(_));
+        }
+        if is_stale {
             match body {
                 // A pre-vote raises no term, so a voter may validly reply from an earlier one.
                 Body::RequestVoteReply(reply)
@@ -82,7 +89,7 @@ impl Replica {
                 }
             }
             Body::SnapshotChunk(ref chunk) => {
-                if accepts_stale && matches!(self.role, Role::Leader(_)) {
+                if mutant!(StaleTermChunkAccepted) && matches!(self.role, Role::Leader(_)) {
                     self.step_down(now);
                 }
                 let follows = if chunk.delegated && !mutant!(DelegateTakenForLeader) {
@@ -238,11 +245,11 @@ fn append_is_well_formed(term: Term, append: &Append) -> bool {
     });
     append.entries.first == append.prev.index.next()
         && rising
-        && !(mutant!(AppendWithManyConfigsRefused)
-            && append.configurations.len() > kotoba_base::limits::MEMBERS_MAX)
         && last.term <= term
         && last.index.0 <= NUMBER_MAX
         && append.entries.count() <= APPEND_ENTRIES_MAX
         && append.entries.bytes <= PAYLOAD_BYTES_MAX
         && configurations
+        && !(mutant!(AppendWithManyConfigsRefused)
+            && append.configurations.len() > kotoba_base::limits::MEMBERS_MAX)
 }

@@ -54,9 +54,8 @@ impl Replica {
             // committed (Ongaro, raft-dev, 10 July 2015).
             return refuse(ReconfigurationRefusal::NoCommitInTerm);
         }
-        if self.configuration_index() > self.commit && !mutant!(OverlappingConfigChanges)
-            || self.configuration().is_joint()
-        {
+        let is_uncommitted = self.configuration_index() > self.commit && !mutant!(OverlappingConfigChanges);
+        if is_uncommitted || self.configuration().is_joint() {
             return refuse(ReconfigurationRefusal::InProgress);
         }
         let target = self.target_configuration(change).map_err(Refusal::Reconfiguration)?;

@@ -79,8 +79,11 @@ impl Repair {
         let (requested, next) = (&mut self.requested, &mut self.next);
         self.writes.retain(|&(sequence, first, last)| {
             if sequence <= write {
-                entries
-                    .retain(|entry| *entry < first && !mutant!(RepairClearsEarlierLosses) || *entry > last);
+                let mut restored = first..=last;
+                if mutant!(RepairClearsEarlierLosses) {
+                    restored = Index::ZERO..=last;
+                }
+                entries.retain(|entry| !restored.contains(entry));
                 (*requested, *next) = (None, Instant::default());
             }
             sequence > write

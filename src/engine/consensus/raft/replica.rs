@@ -475,9 +475,10 @@ impl Replica {
     /// The configuration in force: the newest one in the log, committed or not (thesis, section 4.1).
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
-        let in_force =
-            |entry: &&ConfigurationEntry| !mutant!(ConfigEffectiveOnCommit) || entry.index <= self.commit;
-        let newest = self.configurations.iter().rfind(in_force);
+        let mut newest = self.configurations.last();
+        if mutant!(ConfigEffectiveOnCommit) {
+            newest = self.configurations.iter().rfind(|entry| entry.index <= self.commit);
+        }
         &newest.expect("the base configuration is never removed").configuration
     }
 
@@ -543,18 +544,19 @@ impl Replica {
 
     /// Whether this replica is currently eligible to campaign.
     pub(super) fn may_campaign(&self) -> bool {
-        let intact =
-            !self.damaged && (self.durability.repair().is_none() || mutant!(CampaignWithLostEntries));
-        intact && (!self.disk_full || mutant!(CampaignWithFullDisk)) && self.may_be_needed()
+        let repairing = self.durability.repair().is_some() && !mutant!(CampaignWithLostEntries);
+        let disk_full = self.disk_full && !mutant!(CampaignWithFullDisk);
+        !self.damaged && !repairing && !disk_full && self.may_be_needed()
     }
 
     /// Whether this replica is no witness, and is a voter or may be the only electable replica. If a membership change has reached
     /// only some logs, the most up-to-date one may belong to a replica that is removed, or not yet promoted, in its own
     /// configuration (thesis, section 4.2.2). Its own vote counts only if that configuration makes it a voter.
     fn may_be_needed(&self) -> bool {
-        let is_voter = self.configuration().is_voter(self.settings.id)
-            || self.needed_as_candidate && !mutant!(NeededNonVoterNeverCampaigns);
-        is_voter && (!self.settings.witness || mutant!(WitnessCampaigns))
+        let is_voter = self.configuration().is_voter(self.settings.id);
+        let is_needed = self.needed_as_candidate && !mutant!(NeededNonVoterNeverCampaigns);
+        let is_witness = self.settings.witness && !mutant!(WitnessCampaigns);
+        (is_voter || is_needed) && !is_witness
     }
 
     /// The next pseudorandom number: a function of the seed, the replica id and the number of earlier draws. Replicas with equal

@@ -48,7 +48,8 @@ impl Replica {
         // The acknowledged offset may lie inside a chunk, if it stems from another snapshot at the same position.
         let end_of = |offset: u64| {
             let end = offset.saturating_add(snapshot_chunk_bytes).min(snapshot.bytes);
-            (offset < end && (end <= window || mutant!(ChunkExceedsWindow) && offset < window)).then_some(end)
+            let fits_window = end <= window || mutant!(ChunkExceedsWindow) && offset < window;
+            (offset < end && fits_window).then_some(end)
         };
         let from = sending.sent;
         let mut sent = from;
@@ -80,7 +81,10 @@ impl Replica {
     /// The embedder built a snapshot, or could not.
     pub(super) fn snapshot_built(&mut self, now: Now, built: Option<BuiltSnapshot>) {
         let usable = built.filter(|built| built.index <= self.commit && built.bytes > 0);
-        self.snapshots.building = mutant!(SnapshotBuildNotRetried) && usable.is_none();
+        self.snapshots.building = false;
+        if mutant!(SnapshotBuildNotRetried) {
+            self.snapshots.building = usable.is_none();
+        }
         self.snapshots.latest = usable.or(self.snapshots.latest);
         match &self.role {
             // After a failure, the next heartbeat reply triggers another build.
@@ -148,7 +152,8 @@ impl Replica {
             let forgot = reply.next_offset < sending.acknowledged;
             let last = if forgot { sending.last_rewind } else { sending.last_progress };
             let lost = forgot || sending.sent_twice == 0 || sending.acknowledged > sending.sent_twice;
-            if lost && received_at.since(last) >= heartbeat || mutant!(StaleReplyRewindsSnapshot) && forgot {
+            let rewinds = lost && received_at.since(last) >= heartbeat;
+            if rewinds || mutant!(StaleReplyRewindsSnapshot) && forgot {
                 sending.acknowledged = reply.next_offset;
                 sending.send_again_from(reply.next_offset);
                 (sending.last_progress, sending.last_rewind) = (received_at, received_at);

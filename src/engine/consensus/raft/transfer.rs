@@ -83,11 +83,9 @@ impl Replica {
         let (last, commit) = (self.log.last(), self.commit);
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(Transfer { to, sent_in, .. }) = leader.transfer else { return };
-        let caught_up = leader.progress(to).is_some_and(|progress| progress.matched == last.index);
-        let (caught_up, committed) = (
-            caught_up || mutant!(TimeoutNowToLaggingTarget),
-            commit == last.index || mutant!(TimeoutNowBeforeCommit),
-        );
+        let caught_up = leader.progress(to).is_some_and(|progress| progress.matched == last.index)
+            || mutant!(TimeoutNowToLaggingTarget);
+        let committed = commit == last.index || mutant!(TimeoutNowBeforeCommit);
         if !caught_up || !committed || sent_in == Some(leader.round) {
             return;
         }

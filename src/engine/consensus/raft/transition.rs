@@ -19,11 +19,11 @@ impl Replica {
         assert!(term > self.term(), "only a later term is adopted");
         // A lease promise outlasts the term.
         let promise = self.promise_in_force(now);
-        self.hard_state = HardState {
-            term,
-            vote: self.hard_state.vote.filter(|_| mutant!(VoteCarriedIntoNextTerm)),
-            promise,
-        };
+        let mut adopted = HardState { term, vote: None, promise };
+        if mutant!(VoteCarriedIntoNextTerm) {
+            adopted.vote = self.hard_state.vote;
+        }
+        self.hard_state = adopted;
         let hard_state = Some(self.hard_state).filter(|_| !mutant!(TermNotPersisted));
         self.write(now, Change { hard_state, ..Change::default() });
         self.step_down(now);

@@ -140,13 +140,14 @@ impl Position {
     /// later term wins, then the longer log (Raft paper, section 5.4.1).
     #[must_use]
     pub fn is_up_to_date_with(self, other: Self) -> bool {
+        let is_up_to_date = (self.term, self.index) >= (other.term, other.index);
         if mutant!(LogComparedByLengthOnly) {
             return self.index >= other.index;
         }
         if mutant!(LongerLogBeatsLaterTerm) {
             return self.term >= other.term || self.index >= other.index;
         }
-        (self.term, self.index) >= (other.term, other.index)
+        is_up_to_date
     }
 }
 

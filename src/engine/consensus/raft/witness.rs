@@ -87,11 +87,10 @@ impl Replica {
             Some(_) | None => Some(now.monotonic),
         };
         witness_state.copied = copied;
-        witness_state.limit = match witness_state.alone {
-            _ if mutant!(WitnessAheadOfFollowers) => last,
-            true => lone,
-            false => copied,
-        };
+        witness_state.limit = if witness_state.alone { lone } else { copied };
+        if mutant!(WitnessAheadOfFollowers) {
+            witness_state.limit = last;
+        }
         let mut at = 0;
         while let Some((follower, progress)) = self.leader_mut().and_then(|leader| leader.followers.get(at)) {
             let (follower, witness) = (*follower, progress.witness);
