@@ -44,6 +44,7 @@ impl Replica {
 
     /// Moves the log's start to `target`, an applied entry, and makes the configuration there the base configuration.
     pub(super) fn move_log_start(&mut self, target: Index) -> SnapshotMeta {
+        assert!(target <= self.applied, "only applied entries are compacted");
         let term = self.log.term_at(target).expect("between the log's start and its end");
         let position = Position::new(target, term);
         let members_at = if mutant!(CompactionUsesNewestConfig) { self.log.last().index } else { target };

@@ -151,6 +151,7 @@ impl Replica {
 
     /// Deletes the entries from `from` on, which must be uncommitted.
     pub(super) fn truncate(&mut self, from: Index) {
+        assert!(matches!(self.role, Role::Follower(_)), "Leader Append-Only: only a follower truncates");
         assert!(from > self.commit, "State Machine Safety: committed entries are never truncated");
         self.log.truncate_from(from);
         self.forget_ages(from);

@@ -32,6 +32,10 @@ impl Replica {
     }
 
     fn append_configuration(&mut self, now: Now, configuration: Configuration) -> Position {
+        assert!(
+            self.configuration_index() <= self.commit || mutant!(OverlappingConfigChanges),
+            "a membership change starts only after the previous one is committed"
+        );
         let last = self.append_as_leader(now, 1, 0, EntrySource::Configuration(Box::new(configuration.clone())));
         self.enter_configuration(ConfigurationEntry { index: last.index, configuration });
         self.adjust_followers(now);

@@ -13,6 +13,7 @@ use super::{
     log::LogMeta,
     message::{AppendOutcome, AppendReply, Body, SnapshotChunk, SnapshotReply},
     replica::Replica,
+    role::Role,
     snapshot::{Incoming, SnapshotDescriptor, SnapshotMeta},
     types::{Index, Now, PayloadId, Position, ReplicaId},
 };
@@ -129,6 +130,10 @@ impl Replica {
 
     /// Installs a snapshot. If the log contains its last entry, later entries are retained. Otherwise the whole log is discarded.
     pub(super) fn install(&mut self, now: Now, meta: SnapshotMeta) {
+        assert!(
+            matches!(self.role, Role::Follower(_)),
+            "Leader Append-Only: only a follower installs a snapshot"
+        );
         let position = meta.position;
         if position.index <= self.commit {
             self.skip_stale_snapshot();

@@ -93,6 +93,7 @@ impl Replica {
             is_transfer || matches!(self.role, Role::PreCandidate(_)),
             "a pre-vote or a TimeoutNow precedes every election"
         );
+        assert!(self.may_campaign(), "only an eligible replica campaigns");
         assert!(
             self.bound_until(now).is_none() || mutant!(CampaignDuringLeasePromise),
             "no replica campaigns during a lease promise"
@@ -110,6 +111,7 @@ impl Replica {
             panic!("only a candidate wins an election")
         };
         assert_eq!(self.hard_state.vote, Some(self.settings.id), "a leader voted for itself");
+        assert!(self.term_is_durable(), "Election Safety: a leader's term and vote are durable");
         let next = self.log.last().index.next();
         let configuration = self.configuration();
         let others = configuration.members().into_iter().filter(|&member| member != self.settings.id);
