@@ -2,7 +2,7 @@
 //!
 //! Every error a person can meet has a code (`KDB-0012`), a page in `docs/errors/`, and a message
 //! of one form: **what, where; next: what to do**. The *what* and *where* come from the place that
-//! failed, the *next* from the table in [`code`](ErrorCode), so that advice is written once.
+//! failed. The *next* comes from the table in [`code`](ErrorCode), unless that place has more specific advice.
 #![forbid(unsafe_code)]
 
 mod code;
@@ -30,19 +30,19 @@ pub use storage::unless_full;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClusterError {
-    /// Another node leads: this one. Nothing changed; ask it.
+    /// This other node is the leader. Nothing changed; send the request there.
     NotLeader(NodeId),
-    /// Nobody leads at the moment. Nothing changed; an election takes well under a second.
+    /// There is no leader at the moment. Nothing changed; an election takes well under a second.
     NoLeader,
     /// A node could not be reached, or the connection broke. Whether anything changed is unknown;
     /// the same request may be repeated.
     NetworkError(String),
-    /// The request was taken and its outcome is not known. Repeating it with the same id is safe
+    /// The request was accepted, and its outcome is unknown. Repeating it with the same id is safe
     /// and gives the first outcome.
     UnknownOutcome(String),
     /// The cluster cannot answer now. Nothing changed; the same request may be repeated.
     Unavailable(String),
-    /// A limit on work under way was reached. Nothing changed; repeat it later.
+    /// Too many requests are in flight. Nothing changed; retry later.
     Busy(String),
     /// There is no such entity or block. Nothing changed.
     NotFound(String),
@@ -65,7 +65,8 @@ impl ClusterError {
     }
 
     /// The error with this code. `what` says what went wrong and where, in the words of
-    /// "node n1 is not reachable at 127.0.0.1:8080": no capital, no full stop, no advice.
+    /// "node n1 is not reachable at 127.0.0.1:8080": no capital and no full stop. If it ends in `; next: …`, that replaces
+    /// the code's advice.
     #[must_use]
     pub fn new(code: ErrorCode, what: impl Into<String>) -> Self {
         let what = what.into();
@@ -85,11 +86,11 @@ impl ClusterError {
     /// unknown code of a later version keeps its message as an internal error.
     #[must_use]
     pub fn from_wire(error_code: &str, error_message: &str) -> Self {
-        let what = error_message.split_once(NEXT).map_or(error_message, |(what, _)| what);
-        match ErrorCode::from_text(error_code) {
-            Some(code) => Self::new(code, what),
-            None => Self::new(ErrorCode::Internal, format!("{what} ({error_code})")),
+        if let Some(code) = ErrorCode::from_text(error_code) {
+            return Self::new(code, without_standard_advice(error_message));
         }
+        let what = error_message.split_once(NEXT).map_or(error_message, |(what, _)| what);
+        Self::new(ErrorCode::Internal, format!("{what} ({error_code})"))
     }
 
     /// Which error this is.
@@ -108,7 +109,7 @@ impl ClusterError {
         }
     }
 
-    /// What went wrong and where, without the advice.
+    /// What went wrong and where, without the code's advice.
     #[must_use]
     pub fn what(&self) -> String {
         match self {
@@ -133,9 +134,18 @@ impl ClusterError {
 
 const NEXT: &str = "; next: ";
 
+/// A message without the advice of an error code, which `Display` adds again.
+fn without_standard_advice(message: &str) -> &str {
+    let is_standard = |advice| ErrorCode::ALL.iter().any(|code| code.next() == advice);
+    message.rsplit_once(NEXT).filter(|(_, advice)| is_standard(*advice)).map_or(message, |(what, _)| what)
+}
+
 impl fmt::Display for ClusterError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{NEXT}{}", self.what(), self.code().next())
+        match self.what() {
+            what if what.contains(NEXT) => f.write_str(&what),
+            what => write!(f, "{what}{NEXT}{}", self.code().next()),
+        }
     }
 }
 
@@ -196,8 +206,8 @@ impl From<MetaRefusal> for ClusterError {
     }
 }
 
-/// What a write failed with, where no node said so: whatever a proxy's or a broken stream's status means, a node may have
-/// carried it out.
+/// The error of a write that no node has answered. Whatever status a proxy or a broken stream reports, a node may have
+/// executed the write.
 #[doc(hidden)]
 pub fn perhaps_done(error: ClusterError) -> ClusterError {
     match error.code().effect() {

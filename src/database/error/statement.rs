@@ -1,6 +1,6 @@
 //! Errors as Neo4j's drivers know them: they decide by the code whether to run a transaction again.
 
-use super::{ClusterError, ErrorCode, Retry};
+use super::{ClusterError, ErrorCode, Retry, without_standard_advice};
 
 /// Another transaction was in the way: drivers run theirs again.
 pub const CONFLICT: &str = "Neo.TransientError.Transaction.Outdated";
@@ -59,7 +59,5 @@ pub fn of_statement(code: &str, message: &str) -> ClusterError {
         code if code.starts_with("Neo.DatabaseError") && !code.contains(".Schema.") => ErrorCode::Internal,
         _ => ErrorCode::Statement,
     };
-    // It may have been one of ours before: its advice is given again.
-    let what = message.split_once("; next: ").map_or(message, |(what, _)| what);
-    ClusterError::new(of_code, what.trim_end_matches('.'))
+    ClusterError::new(of_code, without_standard_advice(message).trim_end_matches('.'))
 }

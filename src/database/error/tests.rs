@@ -84,6 +84,15 @@ fn messages_say_what_where_and_what_to_do() {
 }
 
 #[test]
+fn specific_advice_replaces_that_of_the_code_also_across_the_wire() {
+    let text = "the cursor is void; next: start again from a timestamp";
+    let sent = ClusterError::new(ErrorCode::Statement, text);
+    assert_eq!(sent.to_string(), text);
+    assert_eq!(ClusterError::from_wire(&sent.code().to_string(), text), sent);
+    assert_eq!(of_statement(statement_code(&sent), text), sent);
+}
+
+#[test]
 fn an_error_survives_the_wire() {
     for &code in ErrorCode::ALL {
         let sent = ClusterError::new(code, "something, somewhere");

@@ -101,7 +101,7 @@ fn make_authority(dir: &Path, days: u64) -> Result<ExitCode, ClusterError> {
     let (cert_path, key_path) = (dir.join("ca.pem"), dir.join("ca.key"));
     if cert_path.exists() || key_path.exists() {
         return Err(usage(format!(
-            "{} has an authority already: use it, or choose another --dir",
+            "{} has an authority already; next: use it, or choose another --dir",
             dir.display()
         )));
     }

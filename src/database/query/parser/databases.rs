@@ -225,7 +225,7 @@ impl Cursor<'_> {
         Some(count)
     }
 
-    fn unsupported(&self, message: &str) -> Error {
+    pub(super) fn unsupported(&self, message: &str) -> Error {
         Error::compile(Error::UNSUPPORTED_ADMINISTRATION, "", self.offset(), message)
     }
 }

@@ -78,6 +78,8 @@ impl Cursor<'_> {
                 if self.eat_word("CHANGE") {
                     self.no_forced_change()?;
                 }
+            } else if self.is_word("HOME") {
+                return Err(self.unsupported("SET HOME DATABASE is not supported: name the database when you connect"));
             } else if !self.eat_words(&["STATUS", "ACTIVE"]) {
                 return Err(self
                     .expected("one PASSWORD in plain text, or STATUS ACTIVE: users have no other settings"));
@@ -209,6 +211,7 @@ mod tests {
             ("ALTER USER a SET PASSWORD $n", "as a string"),
             ("GRANT MATCH {*} ON GRAPH * TO a", "built in"),
             ("CREATE ROLE a", "built in"),
+            ("ALTER USER a SET HOME DATABASE b", "not supported"),
         ] {
             let message = command(text).unwrap_err().message;
             assert!(message.contains(part) && !message.contains("22"), "{text}: {message}");

@@ -187,7 +187,7 @@ impl<'s> Shell<'s> {
 
     pub(super) async fn begin(&mut self) -> Result<(), ClusterError> {
         if self.is_in_transaction() {
-            return Err(usage("a transaction is open already: end it with :commit or :rollback"));
+            return Err(usage("a transaction is open already; next: end it with :commit or :rollback"));
         }
         let mut node = self.client.statements_with(self.settings.snapshot).await?;
         node.begin().await?;

@@ -220,7 +220,7 @@ impl TransactionManager {
         branch: &Arc<Self>,
     ) -> Result<Option<String>, ClusterError> {
         let refusal = |why: &str| {
-            Ok(Some(format!("{why}: add OPTIONS {{discardLaterWrites: true}} to replace it anyway")))
+            Ok(Some(format!("{why}; next: add OPTIONS {{discardLaterWrites: true}} to replace it anyway")))
         };
         let now = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
         if since == Timestamp::ZERO || since < self.retention()?.horizon() {

@@ -129,7 +129,7 @@ impl FeedReader {
         Box::pin(async move {
             if !self.position.holds_in(self.reader.manager.layout().id) {
                 return Err(super::refusal(format!(
-                    "the cursor is within a commit, and the database was repartitioned since: go on from timestamp {}, which repeats that commit",
+                    "the cursor is within a commit, and the database was repartitioned since; next: go on from timestamp {}, which repeats that commit",
                     self.position.timestamp
                 )));
             }

@@ -65,7 +65,7 @@ impl PointInTime {
     fn parse_text(text: &str, cluster: &str) -> Result<Option<Self>, ClusterError> {
         let foreign = |kind| {
             Err(refusal(format!(
-                "the {kind} {:?} is of another cluster or database, or from before a restore",
+                "the {kind} {:?} is of another cluster or database, or from before a restore; next: use one that this database has returned, or a time",
                 excerpt(text)
             )))
         };

@@ -142,8 +142,8 @@ impl<'t> Revert<'t> {
         let named =
             self.conflicts.iter().take(NAMED_IN_REFUSAL).map(|entity| Cid::from_digest(*entity).to_string());
         Err(refusal(format!(
-            "db.revert has changed nothing, because later changes depend on these. Revert those first, or end the range later. {} \
-             entities are in the way, among them {}",
+            "db.revert has changed nothing, because later changes depend on these. {} entities are in the way, among them {}; \
+             next: revert those changes first, or end the range later",
             self.conflicts.len(),
             Vec::from_iter(named).join(", ")
         )))

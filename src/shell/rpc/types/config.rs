@@ -37,7 +37,7 @@ pub struct ClusterConfig {
     pub nodes: HashMap<NodeId, NodeInfo>,
     /// The target number of replicas per partition, capped by the number of nodes.
     pub replication_factor: usize,
-    /// The number of partitions. It is fixed for the cluster's lifetime.
+    /// The number of partitions that the cluster is founded with. `ALTER DATABASE` changes it later.
     pub partition_count: usize,
 }
 

@@ -37,7 +37,7 @@ struct Tables {
 
 pub(super) async fn run(client: &Client, directory: &Path) -> Result<(), ClusterError> {
     if directory.exists() && directory.read_dir().map_err(unwritable(directory))?.next().is_some() {
-        let what = format!("{} is not empty: name a new directory", directory.display());
+        let what = format!("{} is not empty; next: name a new directory", directory.display());
         return Err(ClusterError::new(ErrorCode::Usage, what));
     }
     let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
