@@ -135,7 +135,10 @@ impl Connection {
     /// The next request, once the last one is answered. Only [`Request::Reset`] comes earlier; it cancels the last request, which must not
     /// be answered.
     pub fn poll_request(&mut self) -> Option<Request> {
-        if self.waiting.has_urgent_reset() && self.state.is_logged_on() && self.pending != Some(Pending::Reset) {
+        if self.waiting.has_urgent_reset()
+            && self.state.is_logged_on()
+            && self.pending != Some(Pending::Reset)
+        {
             return Some(self.interrupt());
         }
         while self.pending.is_none() && !self.is_closed() {

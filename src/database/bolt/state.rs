@@ -136,7 +136,8 @@ impl State {
                 Self::Transaction(results) => drop(results.open.remove(&result)),
                 _ => *self = Self::Ready,
             },
-            (Pending::Route, Success::Route(_)) | (Pending::Pull(_) | Pending::Discard(_), Success::More) => {}
+            (Pending::Route, Success::Route(_)) | (Pending::Pull(_) | Pending::Discard(_), Success::More) => {
+            }
             _ => panic!("{success:?} is no answer to {pending:?}"),
         }
     }

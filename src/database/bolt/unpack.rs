@@ -230,7 +230,8 @@ impl<'a> Unpacker<'a> {
     fn in_zone(&mut self, date_time: Value) -> Result<Value, Failure> {
         let zone = self.text()?;
         self.charge(SHARED_BYTES + zone.len())?;
-        let parts = Map::from([("datetime".into(), date_time), ("timezone".into(), Value::String(zone.into()))]);
+        let parts =
+            Map::from([("datetime".into(), date_time), ("timezone".into(), Value::String(zone.into()))]);
         let epoch = DateTime { seconds: 0, nanoseconds: 0, zone: Zone::Offset(0) };
         let date_time = temporal::call("datetime", &[Value::Map(Arc::new(parts))], &epoch);
         date_time

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Block, Change, Cid, Receipt, RequestId,
-    command::{self, Fingerprint, KIND_DEFINE, KIND_COMMIT_HEADER},
+    command::{self, Fingerprint, KIND_COMMIT_HEADER, KIND_DEFINE},
     machine::Applying,
     rows::{self, GUARD, INTENT},
     session::{Admission, Request, Sessions},
@@ -232,7 +232,8 @@ impl Applying<'_> {
             // The previous operation may have filled the session.
             if let Admission::New = sessions.admit(&mut self.overlay, &request, index)? {
                 let [cid, version] = [operation.identity, operation.version].map(Cid::from_digest);
-                let report = Report { change: Some(operation.change), number: timestamp, ..Report::default() };
+                let report =
+                    Report { change: Some(operation.change), number: timestamp, ..Report::default() };
                 let encode = |out: &mut Vec<u8>| report.encode(&Ok(Receipt { cid, version, index }), out);
                 sessions.remember(&mut self.overlay, &request, index, encode);
             }

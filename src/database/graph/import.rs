@@ -81,7 +81,12 @@ impl Applying<'_> {
             }
             match Stored::edge_at(cid, key, |key| self.overlay.peek(key))? {
                 Some(stored) if stored.head.version.is_none() => {}
-                None if !self.defined.guard.requires_check(edge.as_ref().map(|edge| &*edge.label), None, block)? => {
+                None if !self.defined.guard.requires_check(
+                    edge.as_ref().map(|edge| &*edge.label),
+                    None,
+                    block,
+                )? =>
+                {
                     new.extend(seen.insert(cid).then_some((cid, block, edge)));
                 }
                 _ => return Ok(Outcome::Refused),

@@ -19,7 +19,7 @@ use crate::{
     Cid, Kind,
     changes::{Activation, ChangeRow},
     command::{
-        Decoded, KIND_ADVANCE, KIND_COPY, KIND_DEFINE, KIND_EXTRAS, KIND_SEAL, KIND_COMMIT_HEADER, VerifyId,
+        Decoded, KIND_ADVANCE, KIND_COMMIT_HEADER, KIND_COPY, KIND_DEFINE, KIND_EXTRAS, KIND_SEAL, VerifyId,
         split_prefix,
     },
     commit::{Author, Preamble},
@@ -524,7 +524,11 @@ impl Applying<'_> {
             return txn::apply(self, self.group.local(), entry).map(|_| ApplyResult::Nothing);
         };
         self.in_session(sessions, request, txn::Outcome::is_final, |this, sessions| {
-            if this.is_sealed() { this.apply_sealed(entry) } else { this.apply_with_header(sessions, header, entry) }
+            if this.is_sealed() {
+                this.apply_sealed(entry)
+            } else {
+                this.apply_with_header(sessions, header, entry)
+            }
         })
     }
 

@@ -118,7 +118,8 @@ impl Applying<'_> {
             Ok(Done { cid, version, change, guarded: Some((block, edge)) }) => {
                 let (client_id, request_id) = (client_id.to_owned(), request_id.0);
                 let (identity, version) = (*cid.digest(), *version.digest());
-                let operation = guard::Operation { client_id, request_id, fingerprint, identity, version, change };
+                let operation =
+                    guard::Operation { client_id, request_id, fingerprint, identity, version, change };
                 let deferred = Deferred { operation, block: block.into() };
                 report.deferred = deferred.encode(edge.as_ref());
                 return Ok((Err(GraphError::Guarded { cid }), report));
@@ -142,7 +143,11 @@ impl Applying<'_> {
 
     /// Like `check_unlocked`, but builds the node's key only if any row is locked.
     fn check_node_unlocked(&mut self, node: Cid) -> Refusable<()> {
-        if *self.locked > 0 { self.check_unlocked(&rows::node_key(self.group, node), node) } else { Ok(Ok(())) }
+        if *self.locked > 0 {
+            self.check_unlocked(&rows::node_key(self.group, node), node)
+        } else {
+            Ok(Ok(()))
+        }
     }
 
     fn operation(&mut self, operation: GraphOperation, extras: &Extras) -> Refusable<Done> {
@@ -368,7 +373,11 @@ impl Applying<'_> {
             None => None,
         };
         if (edge.is_some() || !marks.labels.is_empty())
-            && self.defined.guard.requires_check(edge.map(|((_, label, _), _)| label), Some(&entity.block), &block)?
+            && self.defined.guard.requires_check(
+                edge.map(|((_, label, _), _)| label),
+                Some(&entity.block),
+                &block,
+            )?
         {
             let place = edge.map(|((source, label, _), target)| DeferredEdge {
                 label: label.to_owned(),

@@ -270,13 +270,15 @@ pub fn which_live(
     group: GroupId,
     wanted: &[(Cid, u64)],
 ) -> Result<Vec<bool>, StoreError> {
-    let one_by_one =
-        || wanted.iter().map(|&(node, generation)| lives(&view, group, node, Generation(generation))).collect();
+    let one_by_one = || {
+        wanted.iter().map(|&(node, generation)| lives(&view, group, node, Generation(generation))).collect()
+    };
     if wanted.len() < SCAN_NODES_MIN {
         return one_by_one();
     }
     let (all, page) = (KeyRange::prefix(&rows::key(group, rows::ENDED, &[])), Page::first(wanted.len()));
-    let generation = |key: &[u8], row: &[u8]| Ok(Some((rows::parse_node_key(key)?, rows::parse_ended_row(row)?)));
+    let generation =
+        |key: &[u8], row: &[u8]| Ok(Some((rows::parse_node_key(key)?, rows::parse_ended_row(row)?)));
     let PageOf { items: ended, resume: None } =
         scan(view, &all, None, &mut PageBudget::of(&page), |_| 0, generation)?
     else {

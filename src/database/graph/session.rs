@@ -394,7 +394,10 @@ impl Sessions {
     }
 
     /// The next sessions of the sweep.
-    fn next_sweep_batch(&mut self, overlay: &mut Overlay<'_>) -> Result<Vec<(ClientKey, SessionSummary)>, StoreError> {
+    fn next_sweep_batch(
+        &mut self,
+        overlay: &mut Overlay<'_>,
+    ) -> Result<Vec<(ClientKey, SessionSummary)>, StoreError> {
         let cursor = self.counters.cursor;
         if self.cache.len() as u64 == self.counters.sessions {
             // Usually there are few clients and all are cached, which saves a scan.
@@ -413,7 +416,10 @@ impl Sessions {
         let session = |(key, row): (Vec<u8>, Bytes)| {
             let row = SessionRow::decode(&row)?;
             let client = key[KEY_PREFIX..].try_into().map_err(|_| StoreError::Damaged("a session's key"))?;
-            Ok((u128::from_be_bytes(client), SessionSummary { last_used: row.last_used, is_stub: row.outcomes == 0 }))
+            Ok((
+                u128::from_be_bytes(client),
+                SessionSummary { last_used: row.last_used, is_stub: row.outcomes == 0 },
+            ))
         };
         rows.into_iter().map(session).collect()
     }

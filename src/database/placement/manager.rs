@@ -313,7 +313,13 @@ impl CommittedMap {
     }
 
     /// Computes the targets. A ring must have accepted the members.
-    fn compute_targets(&mut self, state: &MetaState, absent: &BTreeSet<PeerId>, layout: LayoutId, plan: &Plan<'_>) {
+    fn compute_targets(
+        &mut self,
+        state: &MetaState,
+        absent: &BTreeSet<PeerId>,
+        layout: LayoutId,
+        plan: &Plan<'_>,
+    ) {
         let target = |group: kotoba_consensus::raft::GroupId| {
             let voters =
                 plan.voters_of(PartitionId(group.0 - 1)).into_iter().filter(|peer| !peer.is_tie_breaker());

@@ -266,7 +266,11 @@ impl MetaGroup {
     }
 
     /// If the command admits a node, `level` is the highest level that the node supports.
-    fn apply_command(&mut self, command: MetaCommand, level: FeatureLevel) -> Result<MetaOutcome, LevelRefusal> {
+    fn apply_command(
+        &mut self,
+        command: MetaCommand,
+        level: FeatureLevel,
+    ) -> Result<MetaOutcome, LevelRefusal> {
         if admits_node(&command) && level < self.level && !mutant!(JoinIgnoresFeatureLevel) {
             return Err(LevelRefusal::Joiner { needed: self.level });
         }

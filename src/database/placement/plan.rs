@@ -231,14 +231,19 @@ impl<'a> Plan<'a> {
             Some(partition) => {
                 let preferred = self.balanced.get(partition.0 as usize).map_or(&[][..], Vec::as_slice);
                 let excluded = self.excluded(group, factor);
-                let voters = peers(self.select_nodes(&partition.0.to_be_bytes(), factor, &excluded, preferred));
+                let voters =
+                    peers(self.select_nodes(&partition.0.to_be_bytes(), factor, &excluded, preferred));
                 Target { voters, learners: self.secondaries.get(&group).unwrap_or(&self.learners).clone() }
             }
             None => {
                 // Absence never leaves fewer than three votes: two tolerate no failure, even after the member has returned.
                 let needed = factor.clamp(3 - usize::from(tie_breaker.is_some()), META_VOTERS_MAX);
-                let voters =
-                    peers(self.select_nodes(META_RING_KEY, META_VOTERS_MAX, &self.excluded(group, needed), &[]));
+                let voters = peers(self.select_nodes(
+                    META_RING_KEY,
+                    META_VOTERS_MAX,
+                    &self.excluded(group, needed),
+                    &[],
+                ));
                 // Every other member is a learner of the meta group.
                 let others = self.state.active().map(|(peer, _)| peer).filter(|peer| !voters.contains(peer));
                 Target { learners: others.collect(), voters }
@@ -331,7 +336,8 @@ impl Plan<'_> {
             let zone_load =
                 |node: &&NodeId| zones.get(*node).and_then(|zone| taken.get(zone)).copied().unwrap_or(0);
             let least = left.iter().map(zone_load).min().expect("a candidate is left");
-            let at = left.iter().position(|node| zone_load(node) == least).expect("a candidate has the minimum");
+            let at =
+                left.iter().position(|node| zone_load(node) == least).expect("a candidate has the minimum");
             let node = left.remove(at);
             if let Some(zone) = zones.get(node) {
                 *taken.entry(zone).or_default() += 1;
@@ -362,7 +368,8 @@ fn next_target(group: &GroupDescriptor, target: &Target) -> Option<Target> {
     }
     // The voters that stay are listed in ring order.
     let in_order = target.voters.iter().copied().filter(|peer| voters.contains(peer) || Some(*peer) == added);
-    let surplus = voters.iter().copied().filter(|peer| !target.voters.contains(peer) && Some(*peer) != removed);
+    let surplus =
+        voters.iter().copied().filter(|peer| !target.voters.contains(peer) && Some(*peer) != removed);
     let after: Vec<_> = in_order.chain(surplus).collect();
     learners.retain(|peer| Some(*peer) != added);
     learners.extend(removed.filter(|peer| target.learners.contains(peer)));
@@ -376,7 +383,8 @@ fn next_voter_change(kind: Kind, current: &[PeerId], target: &[PeerId]) -> (Opti
     let (current, target) = (of_kind(current), of_kind(target));
     // A group with too few voters grows before any is removed, and one with too many shrinks before any is added.
     let added = target.iter().copied().find(|peer| current.len() <= target.len() && !current.contains(peer));
-    let removed = current.iter().copied().find(|peer| current.len() >= target.len() && !target.contains(peer));
+    let removed =
+        current.iter().copied().find(|peer| current.len() >= target.len() && !target.contains(peer));
     (added, removed)
 }
 

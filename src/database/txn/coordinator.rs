@@ -202,7 +202,8 @@ impl<W: Clone, R> Coordinator<W, R> {
     #[must_use]
     pub fn with_staging(plan: Plan<W, R>, staging: &Staging<W>) -> Self {
         let Plan { attempt, from, primary, writes, reads } = plan;
-        let parts = writes.into_iter().map(|(partition, writes)| (partition, PartitionWrites::new(writes, staging)));
+        let parts =
+            writes.into_iter().map(|(partition, writes)| (partition, PartitionWrites::new(writes, staging)));
         let parts: BTreeMap<_, _> = parts.filter(|(_, part)| !part.chunks.is_empty()).insert_all();
         assert!(parts.contains_key(&primary), "the primary is a partition with writes");
         let bytes: usize = parts.values().flat_map(|part| &part.chunks).map(|chunk| chunk.bytes).sum();

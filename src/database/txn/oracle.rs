@@ -108,7 +108,8 @@ impl<T> Oracle<T> {
             let reused = if mutant!(OracleReusesReservedRange) { self.reservation_size } else { 0 };
             self.last = Some(Timestamp(reserved.0.saturating_sub(reused)));
             self.requested = reserved;
-            self.last_leader_change = if mutant!(NewOracleWindowTooWide) { Timestamp::ZERO } else { reserved };
+            self.last_leader_change =
+                if mutant!(NewOracleWindowTooWide) { Timestamp::ZERO } else { reserved };
         }
         self.reserved = reserved;
     }
@@ -199,7 +200,8 @@ impl<T> Oracle<T> {
             self.last_leader_change = next;
         }
         let mut has_committer = false;
-        let is_served = |requester: &mut T| kind(requester) != Requester::Committer || !replace(&mut has_committer, true);
+        let is_served =
+            |requester: &mut T| kind(requester) != Requester::Committer || !replace(&mut has_committer, true);
         let served = self.confirmed.extract_if(.., is_served).collect();
         Some((LeaderWindow { after: self.last_leader_change, through: next }, served))
     }

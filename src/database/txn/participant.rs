@@ -251,7 +251,8 @@ pub fn apply<R: Rows>(
                 return Ok(Outcome::Refused);
             }
             let clock = advance_clock(rows, after)?;
-            let at = if rows.has_strides() { advance_clock(rows, clock.for_single_write(true))? } else { clock };
+            let at =
+                if rows.has_strides() { advance_clock(rows, clock.for_single_write(true))? } else { clock };
             rows.write(write, at)?;
             Outcome::Written(at)
         }

@@ -14,7 +14,8 @@ fn attempt(age: u64) -> Attempt {
 type Commit = Coordinator<u32, u32>;
 
 fn commit(partitions: &[GroupId], reads: Option<Vec<u32>>) -> Commit {
-    let writes = partitions.iter().map(|partition| (*partition, vec![partition.0])).collect::<BTreeMap<_, _>>();
+    let writes =
+        partitions.iter().map(|partition| (*partition, vec![partition.0])).collect::<BTreeMap<_, _>>();
     let reads = reads.map(LocalReads::Versions);
     Coordinator::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: PRIMARY, writes, reads })
 }
@@ -108,7 +109,10 @@ fn a_failed_validation_aborts_in_all_partitions() {
 fn a_single_partition_commit_takes_one_entry() {
     let mut commit = commit(&[PRIMARY], Some(vec![4]));
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (PRIMARY, Entry::Transact { from: Timestamp(5), reads: vec![4], writes: vec![1] }));
+    assert_eq!(
+        (to, entry),
+        (PRIMARY, Entry::Transact { from: Timestamp(5), reads: vec![4], writes: vec![1] })
+    );
     commit.on_outcome(number, Outcome::Refused);
     assert!(matches!(commit.poll_output(), Some(Output::Answer(None))));
     assert!(commit.has_ended());
@@ -222,7 +226,10 @@ fn an_inconclusive_one_phase_commit_goes_on_as_a_two_phase_commit() {
     assert!(matches!(entry, Entry::OnePhase { .. }) && commit.may_be_committed());
     commit.on_outcome(number, Outcome::Inconclusive);
     let (next, _, entry) = only(&mut commit);
-    assert_eq!(entry, Entry::Lock { holder: Holder { attempt: attempt(5), primary: PRIMARY }, writes: vec![1] });
+    assert_eq!(
+        entry,
+        Entry::Lock { holder: Holder { attempt: attempt(5), primary: PRIMARY }, writes: vec![1] }
+    );
     assert!(next != number && !commit.may_be_committed());
 }
 

@@ -15,7 +15,7 @@ use crate::{
     machine::{Answer, AnswerKind},
     serialized::append,
     sessions::{RequestId, Stamp},
-    wire::{CallId, Message, Operation, AttemptResult},
+    wire::{AttemptResult, CallId, Message, Operation},
 };
 
 /// How many results of membership changes are cached, so that a late duplicate does not undo a later change.
@@ -98,7 +98,9 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 entry.extend_from_slice(body);
                 self.host.propose(request_tag.group, entry, request_tag);
             }
-            Operation::Change(change, first_leader) => self.execute_change(request_tag, &change, first_leader),
+            Operation::Change(change, first_leader) => {
+                self.execute_change(request_tag, &change, first_leader)
+            }
         }
     }
 
@@ -144,7 +146,9 @@ impl<M: ServiceMachine, T> Service<M, T> {
             Ok((_, AnswerKind::Command(index, Ok(reply)))) => {
                 self.respond(request_tag, AttemptResult::Done(index), &reply);
             }
-            Ok((_, AnswerKind::Command(_, Err(error)))) => self.respond(request_tag, AttemptResult::Failed(error), &[]),
+            Ok((_, AnswerKind::Command(_, Err(error)))) => {
+                self.respond(request_tag, AttemptResult::Failed(error), &[])
+            }
             Err(error) => self.respond(request_tag, retry(error), &[]),
         }
     }
@@ -157,7 +161,9 @@ impl<M: ServiceMachine, T> Service<M, T> {
             Ok(()) if is_transfer => AttemptResult::Retry(ServiceError::Unknown),
             Ok(()) | Err(RequestError::Membership(NoEffect)) => AttemptResult::Done(Index::ZERO),
             Err(error @ RequestError::Membership(InProgress | NoCommitInTerm)) => retry(error),
-            Err(error @ RequestError::Membership(LosesQuorum { .. })) if self.may_await_quorum(request_tag) => {
+            Err(error @ RequestError::Membership(LosesQuorum { .. }))
+                if self.may_await_quorum(request_tag) =>
+            {
                 retry(error)
             }
             Err(error @ (RequestError::Membership(_) | RequestError::NoSuccessor)) => {

@@ -15,7 +15,7 @@ use crate::{
     member::GroupRequest,
     serialized::{append, decode},
     sessions::{MEMBER, NAMED, RequestId},
-    wire::{CallId, Message, Operation, AttemptResult},
+    wire::{AttemptResult, CallId, Message, Operation},
 };
 
 const CLIENT_BYTES_MAX: usize = 256;

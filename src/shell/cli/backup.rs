@@ -189,7 +189,11 @@ async fn save_database(
         }
     }
     manifest.write(dir)?;
-    Ok(SavedDatabase { partitions: count, bytes, timestamp: manifest.timestamp().map(|timestamp| timestamp.0) })
+    Ok(SavedDatabase {
+        partitions: count,
+        bytes,
+        timestamp: manifest.timestamp().map(|timestamp| timestamp.0),
+    })
 }
 
 /// The backup at an earlier timestamp. Says so if its schema may not be that of the time.

@@ -150,7 +150,11 @@ impl NodeGenerator {
     }
 }
 
-async fn put_unary(client: &Client, args: &BenchArgs, generator: &Arc<NodeGenerator>) -> Result<Measurements, ClusterError> {
+async fn put_unary(
+    client: &Client,
+    args: &BenchArgs,
+    generator: &Arc<NodeGenerator>,
+) -> Result<Measurements, ClusterError> {
     let generator = Arc::clone(generator);
     let later = v1::Consistency::from(args.consistency.consistency) == v1::Consistency::Eventual;
     closed_loop(client, args, move |session, number, at| {
@@ -166,7 +170,11 @@ async fn put_unary(client: &Client, args: &BenchArgs, generator: &Arc<NodeGenera
     .await
 }
 
-async fn get(client: &Client, args: &BenchArgs, generator: &NodeGenerator) -> Result<Measurements, ClusterError> {
+async fn get(
+    client: &Client,
+    args: &BenchArgs,
+    generator: &NodeGenerator,
+) -> Result<Measurements, ClusterError> {
     let nodes = Arc::new(nodes_to_read(client, generator).await?);
     let terms = args.consistency.read_from();
     let reader = (args.mode == BenchMode::Stream).then(|| client.reader());
@@ -228,7 +236,11 @@ where
 }
 
 /// Keeps one operation in flight for each client.
-async fn put_stream(client: &Client, args: &BenchArgs, generator: &NodeGenerator) -> Result<Measurements, ClusterError> {
+async fn put_stream(
+    client: &Client,
+    args: &BenchArgs,
+    generator: &NodeGenerator,
+) -> Result<Measurements, ClusterError> {
     let session = client.session(None)?;
     let measurements = Arc::new(Mutex::new(Measurements::new()?));
     let noted = Arc::clone(&measurements);
@@ -270,7 +282,10 @@ async fn put_stream(client: &Client, args: &BenchArgs, generator: &NodeGenerator
     Ok(total)
 }
 
-async fn nodes_to_read(client: &Client, generator: &NodeGenerator) -> Result<Vec<(String, PartitionId)>, ClusterError> {
+async fn nodes_to_read(
+    client: &Client,
+    generator: &NodeGenerator,
+) -> Result<Vec<(String, PartitionId)>, ClusterError> {
     let session = client.session(None)?;
     let created = Arc::new(Mutex::new(Vec::with_capacity(READ_NODES)));
     let noted = Arc::clone(&created);

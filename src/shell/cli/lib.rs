@@ -83,7 +83,11 @@ pub fn run_as(version: &'static str, arguments: Vec<OsString>) -> ExitCode {
 
 fn execute(Arguments { command, node }: Arguments) -> Result<ExitCode, ClusterError> {
     let failed = |error| ClusterError::new(ErrorCode::Internal, format!("cannot start the runtime: {error}"));
-    command.as_ref().and_then(stopped::advice).map_or(Ok(()), stopped::install_signal_handler).map_err(failed)?;
+    command
+        .as_ref()
+        .and_then(stopped::advice)
+        .map_or(Ok(()), stopped::install_signal_handler)
+        .map_err(failed)?;
     let (role, running): (_, Running) = match command {
         // They run a node to load further databases.
         Some(

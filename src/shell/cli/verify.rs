@@ -395,7 +395,10 @@ impl DigestRequest<'_> {
                 Err(error) if error.code().exit_status() == ExitStatus::Unavailable => {
                     if began.elapsed() >= UNREACHABLE_GRACE && is_unreachable(client, address).await {
                         let what = format!("a member is unreachable at {address}: {}", error.what());
-                        return Err(DigestError::Unreachable(ClusterError::new(ErrorCode::Unavailable, what)));
+                        return Err(DigestError::Unreachable(ClusterError::new(
+                            ErrorCode::Unavailable,
+                            what,
+                        )));
                     }
                     error.what()
                 }

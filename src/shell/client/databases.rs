@@ -56,12 +56,13 @@ impl Client {
         let (mut retry, mut backoff) = (RetryState::default(), Backoff::default());
         loop {
             let address = self.target(None);
-            let error =
-                match self.call_once(CallKind::Write, &address, call(self.shared.channels.copies(&address)?)).await
-                {
-                    Err(error) if failure::is_retryable(&error) => error,
-                    settled => return settled,
-                };
+            let error = match self
+                .call_once(CallKind::Write, &address, call(self.shared.channels.copies(&address)?))
+                .await
+            {
+                Err(error) if failure::is_retryable(&error) => error,
+                settled => return settled,
+            };
             retry.record_failure(error.clone());
             if began.elapsed() >= time_limit || retry.is_denied_everywhere(self.routes().addresses().len()) {
                 return Err(error);

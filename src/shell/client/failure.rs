@@ -152,7 +152,8 @@ pub(super) fn write_deadline_error(retry: RetryState, after: std::time::Duration
 
 /// The error of a read whose deadline has passed: nothing can have changed.
 pub(super) fn read_deadline_error(last: Option<ClusterError>, after: std::time::Duration) -> ClusterError {
-    if let Some(error) = last.as_ref().filter(|error| is_access_denied(error) || error.code() == ErrorCode::Usage)
+    if let Some(error) =
+        last.as_ref().filter(|error| is_access_denied(error) || error.code() == ErrorCode::Usage)
     {
         return error.clone();
     }

@@ -54,8 +54,10 @@ impl Client {
     pub async fn anchors(&self) -> Result<kotoba_placement::TimeAnchors, ClusterError> {
         let address = self.serving_node().await?;
         let mut service = self.shared.channels.history(&address)?;
-        let anchors =
-            self.call_once(CallKind::Read, &address, service.get_anchors(v1::GetAnchorsRequest {})).await?.anchors;
+        let anchors = self
+            .call_once(CallKind::Read, &address, service.get_anchors(v1::GetAnchorsRequest {}))
+            .await?
+            .anchors;
         let anchor = |v1::TimeAnchor { timestamp, unix_micros }| kotoba_placement::TimeAnchor {
             timestamp,
             unix_micros,

@@ -60,7 +60,9 @@ impl Reader {
     pub async fn entity(&self, cid: &str, from: ReadFrom) -> Result<Option<v1::Entity>, ClusterError> {
         let address = self.client.target(from.route());
         let request = v1::GetEntityRequest { cid: cid.into(), options: from.options(), id: 0 };
-        match timeout(self.client.shared.options.attempt_timeout, self.read_on_stream(&address, request)).await {
+        match timeout(self.client.shared.options.attempt_timeout, self.read_on_stream(&address, request))
+            .await
+        {
             Ok(Some(response)) if response.error_code.is_empty() => {
                 return Ok(response.entity.filter(|_| response.found));
             }
@@ -77,7 +79,11 @@ impl Reader {
     }
 
     /// Reads over the node's stream. `None` if there is no stream, or it ended.
-    async fn read_on_stream(&self, address: &str, request: v1::GetEntityRequest) -> Option<v1::GetEntityResponse> {
+    async fn read_on_stream(
+        &self,
+        address: &str,
+        request: v1::GetEntityRequest,
+    ) -> Option<v1::GetEntityResponse> {
         let (reply, response) = oneshot::channel();
         let lane = self.lane(address)?;
         lane.send((request, reply)).await.ok()?;

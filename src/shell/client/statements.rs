@@ -334,7 +334,8 @@ impl Statements {
     /// # Errors
     /// If the statement fails or the node is lost. An enclosing transaction has then changed nothing.
     pub async fn next(&mut self) -> Result<Part, ClusterError> {
-        let answer = self.responses.message().await.map_err(|status| self.connection_lost(status.message()))?;
+        let answer =
+            self.responses.message().await.map_err(|status| self.connection_lost(status.message()))?;
         let answer = answer.and_then(|answer| answer.what);
         self.has_unread_result = matches!(answer, Some(Answer::Columns(_) | Answer::Rows(_)));
         match answer {

@@ -22,7 +22,8 @@ impl Client {
     pub async fn users(&self) -> Result<Vec<String>, ClusterError> {
         let address = self.serving_node().await?;
         let mut service = self.shared.channels.users(&address)?;
-        let answer = self.call_once(CallKind::Read, &address, service.list_users(v1::ListUsersRequest {})).await?;
+        let answer =
+            self.call_once(CallKind::Read, &address, service.list_users(v1::ListUsersRequest {})).await?;
         Ok(answer.names)
     }
 

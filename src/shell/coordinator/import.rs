@@ -50,8 +50,9 @@ impl TransactionManager {
             self.router.await_level(FeatureLevel::COMMIT_IDS, self.router.deadline()).await?;
             self.database().check_quota(|| false)?;
             let partitions = self.layout().partitions;
-            let (batches, blocks) =
-                self.step(true, move || split(&blocks, partitions).map(|batches| (batches, blocks))).await??;
+            let (batches, blocks) = self
+                .step(true, move || split(&blocks, partitions).map(|batches| (batches, blocks)))
+                .await??;
             batches.keys().try_for_each(|partition| self.router.handle.check_room(*partition))?;
 
             let known = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
@@ -120,15 +121,16 @@ impl TransactionManager {
     /// The [generation](kotoba_graph::single::target_life) of each target, with one request to each partition.
     async fn generations(&self, targets: Vec<(Target, Timestamp)>) -> Result<Vec<u64>, ClusterError> {
         let mut by_partition = BTreeMap::<PartitionId, Vec<(Cid, u64)>>::new();
-        targets
-            .iter()
-            .for_each(|(target, at)| by_partition.entry(target.partition).or_default().push((target.node, at.0)));
+        targets.iter().for_each(|(target, at)| {
+            by_partition.entry(target.partition).or_default().push((target.node, at.0))
+        });
         let ask = |(partition, mut nodes): (PartitionId, Vec<(Cid, u64)>)| async move {
             nodes.sort_unstable();
             nodes.dedup();
             self.router.target_lives(partition, nodes.clone()).await.map(|found| (partition, (nodes, found)))
         };
-        let answers = BTreeMap::from_iter(try_join_all(Vec::from_iter(by_partition.into_iter().map(ask))).await?);
+        let answers =
+            BTreeMap::from_iter(try_join_all(Vec::from_iter(by_partition.into_iter().map(ask))).await?);
         let generation = |(target, at): (Target, Timestamp)| {
             let (nodes, found) = &answers[&target.partition];
             found[nodes.partition_point(|node| *node < (target.node, at.0))]

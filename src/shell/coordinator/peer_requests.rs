@@ -110,7 +110,9 @@ impl TransactionManager {
         }
         self.window.observe(window);
         let response = self.serve_remote_request(&request.errand).await?.into();
-        Ok(v1::LookResponse { answers: vec![v1::LookAnswer { looked: response, ..v1::LookAnswer::default() }] })
+        Ok(v1::LookResponse {
+            answers: vec![v1::LookAnswer { looked: response, ..v1::LookAnswer::default() }],
+        })
     }
 
     async fn serve_call(self: &Arc<Self>, call: Call) -> Result<Reply, ClusterError> {

@@ -132,7 +132,8 @@ impl<S: GraphStore> DiskState<S> {
         let log_dir = data_dir.join("wal");
         let (reserve_bytes, poll_interval) =
             (tuning.log.disk_reserve_bytes, tuning.log.disk_full_poll_interval);
-        let disk_space = Arc::new(DiskSpaceMonitor::new(data_dir.to_path_buf(), reserve_bytes, poll_interval));
+        let disk_space =
+            Arc::new(DiskSpaceMonitor::new(data_dir.to_path_buf(), reserve_bytes, poll_interval));
         // A member with a full disk may be needed.
         disk_space.use_reserve(first_state::is_marked(data_dir)?);
         let disk = OsDisk::open(&log_dir)?.with_shared_reserve(disk_space.floor());

@@ -358,7 +358,11 @@ impl Startup {
     }
 
     /// Joins the cluster and runs until the node is told to stop, or fails.
-    async fn run_until_stopped(&mut self, loader: Loader, stopping: watch::Receiver<bool>) -> Result<(), ClusterError> {
+    async fn run_until_stopped(
+        &mut self,
+        loader: Loader,
+        stopping: watch::Receiver<bool>,
+    ) -> Result<(), ClusterError> {
         let outcome = tokio::select! {
             biased;
             () = stop_requested(stopping.clone()) => return Ok(()),

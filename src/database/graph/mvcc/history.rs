@@ -159,7 +159,8 @@ impl Executor<'_> {
                 let version = entity.rewound(when, block)?;
                 let is_truncated =
                     before.is_none() && version.head.version.is_some() && !is_initial_version(&version.block);
-                let before = before.map(|(_, block)| block.to_vec()).filter(|block| !super::is_tombstone(block));
+                let before =
+                    before.map(|(_, block)| block.to_vec()).filter(|block| !super::is_tombstone(block));
                 self.add_version(&version, before, is_truncated)?;
             }
             if self.ends_page_at(key) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kotoba_store::graph_store::{KeyRange, StoreError};
 use kotoba_txn::Holder;
 
-use super::{IdQuery, Identity, ReadOp, is_tombstone, executor::Executor, passes};
+use super::{IdQuery, Identity, ReadOp, executor::Executor, is_tombstone, passes};
 use crate::{
     Block, Cid, Kind,
     cursor::Cursor,

@@ -20,7 +20,7 @@ use crate::{
     outcome::encode_outcome,
     rows::{self, CLOCK, INTENT, LABELLED, LEVEL, OUTCOME, RETIRED},
     single::Report,
-    snapshot::{Export, SnapshotHeader, DiscardRows},
+    snapshot::{DiscardRows, Export, SnapshotHeader},
     stored::Builder,
 };
 

@@ -241,8 +241,9 @@ fn liveness_checks_need_no_lookups_while_few_nodes_were_deleted() {
     let wanted: Vec<_> = nodes.iter().step_by(5).flat_map(|&node| [(node, 1), (node, 2)]).collect();
     for (ended, &cid) in nodes.iter().enumerate() {
         let view = Counted { store: bench.store.clone(), ..Counted::default() };
-        let goes_on =
-            |&(node, generation)| living_generation(&bench.store, GROUP, node) == Ok(Some(Generation(generation)));
+        let goes_on = |&(node, generation)| {
+            living_generation(&bench.store, GROUP, node) == Ok(Some(Generation(generation)))
+        };
         let expected: Vec<_> = wanted.iter().map(goes_on).collect();
         assert_eq!(read::which_live(&view, GROUP, &wanted).unwrap(), expected);
         assert_eq!((view.scans.get(), view.gets.get()), (1, if ended <= wanted.len() { 0 } else { 40 }));

@@ -131,15 +131,7 @@ fn seek(equal: &[(&str, i64)]) -> ReadRequest {
         equal.iter().map(|&(name, value)| (name.to_owned(), brief(&Value::Int(value), None).unwrap()));
     let question = ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal: equal.collect() }]);
     let (timestamp, admitted) = (Timestamp(9), Index(u64::MAX));
-    ReadRequest {
-        timestamp,
-        admitted,
-        question,
-        after: None,
-        until: None,
-        limit: 100,
-        ignored: Vec::new(),
-    }
+    ReadRequest { timestamp, admitted, question, after: None, until: None, limit: 100, ignored: Vec::new() }
 }
 
 #[test]

@@ -199,9 +199,9 @@ fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
     assert_eq!(expected.iter().map(|(_, found)| found.len()).max(), Some(7));
     assert!(!rows_of(&history.store).keys().any(|key| crate::rows::is_of_index(key)));
     for (timestamp, expected) in expected.iter().rev() {
-        questions
-            .iter()
-            .for_each(|question| assert_eq!(found(&history, question, *timestamp), *expected, "at {timestamp}"));
+        questions.iter().for_each(|question| {
+            assert_eq!(found(&history, question, *timestamp), *expected, "at {timestamp}")
+        });
     }
 }
 

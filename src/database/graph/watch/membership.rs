@@ -102,7 +102,12 @@ impl MembershipFilters {
                 };
                 let unread = Some(KeyRange::prefix(&prefix));
                 let nodes = matches!(subject, Subject::Property(_)).then(HashMap::default);
-                self.0.push(MembershipFilter { prefix, fingerprints: Some(HashSet::default()), nodes, unread });
+                self.0.push(MembershipFilter {
+                    prefix,
+                    fingerprints: Some(HashSet::default()),
+                    nodes,
+                    unread,
+                });
             }
         }
     }
@@ -129,7 +134,8 @@ impl MembershipFilters {
 
     /// The only node that has ever had one of a filter's values, where that is known.
     pub(super) fn only(&self, filter: &Filter) -> Option<Identity> {
-        values(filter).find_map(|(subject, fingerprint)| *self.whole(subject)?.nodes.as_ref()?.get(&fingerprint)?)
+        values(filter)
+            .find_map(|(subject, fingerprint)| *self.whole(subject)?.nodes.as_ref()?.get(&fingerprint)?)
     }
 
     /// Whether an operation would add rows to a membership filter.
@@ -198,7 +204,9 @@ impl MembershipFilters {
     }
 
     fn lack(&self, subject: Subject<'_>, fingerprint: u32) -> bool {
-        self.whole(subject).and_then(|own| own.fingerprints.as_ref()).is_some_and(|fingerprints| !fingerprints.contains(&fingerprint))
+        self.whole(subject)
+            .and_then(|own| own.fingerprints.as_ref())
+            .is_some_and(|fingerprints| !fingerprints.contains(&fingerprint))
     }
 
     fn whole(&self, subject: Subject<'_>) -> Option<&MembershipFilter> {

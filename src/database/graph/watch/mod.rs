@@ -263,7 +263,8 @@ impl<S: GraphStore> CachingStore<S> {
         }
         let view = self.store.group_view(group);
         guard.begin(&view, group)?;
-        let (watch_count, first) = (guard.watch_count, guard.watch.as_ref().and_then(|watch| watch.first_locks(group)));
+        let (watch_count, first) =
+            (guard.watch_count, guard.watch.as_ref().and_then(|watch| watch.first_locks(group)));
         let clock = guard.watch.as_ref().filter(|_| is_idle).map(|watch| watch.clock);
         drop(guard);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
@@ -316,7 +317,8 @@ impl<S: GraphStore> CachingStore<S> {
         if guard.unlocked_at == Some(guard.lock_changes) {
             return Ok(BTreeSet::new());
         }
-        let (view, idle_at) = (self.store.group_view(group), (guard.batches_in_flight == 0).then_some(guard.lock_changes));
+        let (view, idle_at) =
+            (self.store.group_view(group), (guard.batches_in_flight == 0).then_some(guard.lock_changes));
         let first = guard.watch.as_ref().and_then(|watch| watch.first_locks(group));
         drop(guard);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
@@ -334,7 +336,8 @@ impl<S: GraphStore> CachingStore<S> {
         if guard.clean_at == Some(guard.lock_changes) {
             return Ok(Left::default());
         }
-        let (view, idle_at) = (self.store.group_view(group), (guard.batches_in_flight == 0).then_some(guard.lock_changes));
+        let (view, idle_at) =
+            (self.store.group_view(group), (guard.batches_in_flight == 0).then_some(guard.lock_changes));
         let first = guard.watch.as_ref().and_then(|watch| watch.first_locks(group));
         drop(guard);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;

@@ -205,8 +205,10 @@ impl Transaction {
         }
         let requests =
             self.everywhere(ReadOp::NodesLike(filters.iter().copied().map(values::filter).collect()));
-        let mut requests: Vec<_> =
-            requests.into_iter().map(|request| PartitionRead { limit: bound!(FOUND_MAX), ..request }).collect();
+        let mut requests: Vec<_> = requests
+            .into_iter()
+            .map(|request| PartitionRead { limit: bound!(FOUND_MAX), ..request })
+            .collect();
         let (mut found, mut is_miss) = (vec![Vec::new(); filters.len()], true);
         while !requests.is_empty() {
             let responses = self.ask(requests.clone()).await?;
@@ -269,6 +271,8 @@ pub(super) fn rest_of(requests: Vec<PartitionRead>, answers: &[ReadResponse]) ->
     requests
         .into_iter()
         .zip(answers)
-        .filter_map(|(request, answer)| Some(PartitionRead { after: Some(answer.resume.clone()?), ..request }))
+        .filter_map(|(request, answer)| {
+            Some(PartitionRead { after: Some(answer.resume.clone()?), ..request })
+        })
         .collect()
 }

@@ -56,10 +56,15 @@ impl MetaState {
         });
         // A node that is dropped from the meta group would receive no more updates.
         let stays = |place: &ReplicaPlace| named.contains(&place.peer);
-        let keeps_meta_members = !is_meta || descriptor.replicas.iter().chain(&descriptor.learners).all(stays);
+        let keeps_meta_members =
+            !is_meta || descriptor.replicas.iter().chain(&descriptor.learners).all(stays);
         let tie_breakers = |peers: &[PeerId]| peers.iter().filter(|peer| peer.is_tie_breaker()).count();
         let tie_breakers_fit = tie_breakers(voters) <= 1 && (is_meta || tie_breakers(learners) == 0);
-        if are_distinct && may_vote && may_learn && keeps_meta_members && tie_breakers_fit { Ok(()) } else { Err(MetaRefusal::Misplaced) }
+        if are_distinct && may_vote && may_learn && keeps_meta_members && tie_breakers_fit {
+            Ok(())
+        } else {
+            Err(MetaRefusal::Misplaced)
+        }
     }
 
     /// Checks that at most one voter is added and one removed, and that the group keeps as many voters as it can.

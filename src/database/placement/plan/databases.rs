@@ -131,7 +131,8 @@ impl Plan<'_> {
             let staying = voters.iter().filter(|peer| **peer != donor);
             let zone_load =
                 |of| staying.clone().filter(|peer| zone(of).is_some() && zone(**peer) == zone(of)).count();
-            load(donor) > load(recipient) + (load(recipient) / 8).max(1) && zone_load(recipient) <= zone_load(donor)
+            load(donor) > load(recipient) + (load(recipient) / 8).max(1)
+                && zone_load(recipient) <= zone_load(donor)
         };
         let recipients = loads.0.keys().filter(|peer| !voters.contains(peer) && !self.absent.contains(peer));
         let moves = recipients.flat_map(|recipient| voters.iter().map(|donor| (*donor, *recipient)));

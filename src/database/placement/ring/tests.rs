@@ -29,7 +29,8 @@ fn golden_partitions_of_keys_never_change() {
 
 #[test]
 fn golden_points_of_the_ring_never_change() {
-    let found: Vec<_> = points_of(&"node-1".into(), 3).map(|point| format!("{:016x}", point.position)).collect();
+    let found: Vec<_> =
+        points_of(&"node-1".into(), 3).map(|point| format!("{:016x}", point.position)).collect();
     assert_eq!(found, ["fcc4f84da3de76a4", "d6b0f26fac7b272c", "6030c9d9e7885112"]);
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     Binder, Type,
     paths::{all_variables, variables},
-    patterns::{needs_operators, conjuncts},
+    patterns::{conjuncts, needs_operators},
 };
 use crate::{
     Error,

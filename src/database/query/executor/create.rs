@@ -21,7 +21,9 @@ impl Stage {
         creations: &[Creation],
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.all_input("CREATE", &session.run.meter)? else { return Ok(Output::NeedsInput) };
+        let Some(mut rows) = self.all_input("CREATE", &session.run.meter)? else {
+            return Ok(Output::NeedsInput);
+        };
         for row in &mut rows {
             let before = row.values.capacity();
             session.create(creations, &mut row.values).await?;

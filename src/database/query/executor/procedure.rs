@@ -5,7 +5,7 @@ use crate::{
     EntityKind, Error, GraphProcedure, Procedure, Value,
     eval::{all, put},
     plan::{Expr, Slot},
-    procedures::handler::{CallResult, Call, Handler},
+    procedures::handler::{Call, CallResult, Handler},
     search::TextCursor,
 };
 

@@ -149,7 +149,11 @@ impl Stage {
         let mut paths = Vec::new();
         for (row, found) in rows.iter().enumerate() {
             if let Some(Value::Node(start)) = found.values.get(expand.from) {
-                paths.push(PartialPath { row, start: Arc::clone(run.overlay.node(start)), steps: Vec::new() });
+                paths.push(PartialPath {
+                    row,
+                    start: Arc::clone(run.overlay.node(start)),
+                    steps: Vec::new(),
+                });
             }
         }
         self.held.add(paths.iter().map(PartialPath::weight).sum(), NAME, &run.meter)?;

@@ -13,7 +13,7 @@ use crate::{
     Effect, Error, Identifier, Map, Value,
     executor::{DynContext, NestedStatement},
     procedures::{
-        handler::{CallResult, Call},
+        handler::{Call, CallResult},
         options::Options,
         values::{as_integer, count, list, map, text},
     },

@@ -11,7 +11,7 @@ use crate::{
     Error, LocalTime, TransactionInfo, Value,
     executor::DynContext,
     procedures::{
-        handler::{CallResult, Call, Fields, rows},
+        handler::{Call, CallResult, Fields, rows},
         values::{as_integer, failed, text},
     },
 };

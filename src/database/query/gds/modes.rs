@@ -22,7 +22,7 @@ use crate::{
     executor::DynContext,
     meter::MemoryReservation,
     procedures::{
-        handler::{CallResult, Call, Fields, rows, with_guard},
+        handler::{Call, CallResult, Fields, rows, with_guard},
         options::Options,
         values::{count, failed, map},
     },

@@ -13,7 +13,7 @@ use crate::{
     Error, Value, excerpt,
     executor::DynContext,
     procedures::{
-        handler::{CallResult, Call, Fields, rows, with_guard},
+        handler::{Call, CallResult, Fields, rows, with_guard},
         options::{Options, names_of},
         values::{as_integer, count, failed, items_of, list, map, text, texts},
     },

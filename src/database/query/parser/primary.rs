@@ -216,7 +216,9 @@ impl Cursor<'_> {
         self.expect("(")?;
         let inner = self.unbarred(Self::expression).and_then(|inner| self.expect(")").map(|()| inner));
         // Reports the error of the alternative that got further.
-        inner.map_err(|other| if error_offset(&pattern_error) > error_offset(&other) { pattern_error } else { other })
+        inner.map_err(
+            |other| if error_offset(&pattern_error) > error_offset(&other) { pattern_error } else { other },
+        )
     }
 
     /// A list, or a comprehension.

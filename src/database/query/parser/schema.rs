@@ -165,7 +165,9 @@ impl Cursor<'_> {
             () if self.eat_word("KEY") => (true, true),
             () if self.eat_words(&["NOT", "NULL"]) => (false, true),
             () if self.is_word("TYPED") || self.is(":") => {
-                return Err(self.unsupported("Property type constraints are not supported: check values with IS :: instead"));
+                return Err(self.unsupported(
+                    "Property type constraints are not supported: check values with IS :: instead",
+                ));
             }
             () if kind == EntityKind::Node => return Err(self.unexpected("UNIQUE, NODE KEY or NOT NULL")),
             () => return Err(self.unexpected("UNIQUE, RELATIONSHIP KEY or NOT NULL")),

@@ -130,8 +130,13 @@ impl Cursor<'_> {
         let is_default = self.is_any_at(0, &["DEFAULT", "HOME"]);
         let types = self.types_shown();
         let Some((_, procedure)) = LISTS.into_iter().find(|(words, _)| self.eat_any(words)) else {
-            if self.is_any_at(0, &["ALIAS", "ALIASES", "PRIVILEGE", "PRIVILEGES", "SERVER", "SERVERS", "SETTING", "SETTINGS"]) {
-                return Err(self.unsupported("Showing aliases, all privileges, servers or settings is not supported"));
+            if self.is_any_at(
+                0,
+                &["ALIAS", "ALIASES", "PRIVILEGE", "PRIVILEGES", "SERVER", "SERVERS", "SETTING", "SETTINGS"],
+            ) {
+                return Err(
+                    self.unsupported("Showing aliases, all privileges, servers or settings is not supported")
+                );
             }
             return Err(self.unexpected(
                 "INDEXES, CONSTRAINTS, DATABASES, PROCEDURES, FUNCTIONS, CURRENT USER, USERS, ROLES or TRANSACTIONS",

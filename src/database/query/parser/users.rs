@@ -79,7 +79,8 @@ impl Cursor<'_> {
                     self.no_forced_change()?;
                 }
             } else if self.is_word("HOME") {
-                return Err(self.unsupported("SET HOME DATABASE is not supported: name the database when you connect"));
+                return Err(self
+                    .unsupported("SET HOME DATABASE is not supported: name the database when you connect"));
             } else if !self.eat_words(&["STATUS", "ACTIVE"]) {
                 return Err(self
                     .expected("one PASSWORD in plain text, or STATUS ACTIVE: users have no other settings"));

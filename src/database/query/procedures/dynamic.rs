@@ -1,7 +1,7 @@
 //! Procedures that run a statement from a text, in the caller's transaction.
 
 use super::{
-    handler::{CallResult, Call, RowSource, Rows, rows, with_guard},
+    handler::{Call, CallResult, RowSource, Rows, rows, with_guard},
     values::map,
 };
 use crate::{

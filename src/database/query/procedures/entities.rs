@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    handler::{CallResult, Call, rows},
+    handler::{Call, CallResult, rows},
     values::{as_integer, failed, items_of},
 };
 use crate::{

@@ -5,7 +5,7 @@ use std::ops::Range;
 use serde_json::value::RawValue;
 
 use super::{
-    handler::{CallResult, Call, RowSource, Rows, rows},
+    handler::{Call, CallResult, RowSource, Rows, rows},
     options::Options,
     values::{failed, map, text},
 };

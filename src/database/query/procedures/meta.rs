@@ -1,7 +1,7 @@
 //! The options of `apoc.meta` and `apoc.schema`.
 
 use super::{
-    handler::{CallResult, Call, rows},
+    handler::{Call, CallResult, rows},
     options::Options,
     values::texts,
 };

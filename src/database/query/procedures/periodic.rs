@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     dynamic::{Maps, import},
-    handler::{CallResult, Call, Fields, RowSource as _},
+    handler::{Call, CallResult, Fields, RowSource as _},
     options::Options,
     values::{count, list, map},
 };

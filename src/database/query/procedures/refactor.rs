@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, mem::discriminant, sync::Arc};
 
 use super::{
-    handler::{CallResult, Call, rows},
+    handler::{Call, CallResult, rows},
     options::Options,
     values::{items_of, list, map, text},
 };

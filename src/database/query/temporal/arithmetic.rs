@@ -70,7 +70,8 @@ pub(super) fn later_local(local: LocalDateTime, months: i64, days: i64) -> Resul
 /// Months and days are added to the local time, whatever their length in the zone. Seconds are added to the instant.
 fn later_instant(instant: &DateTime, duration: Duration) -> Result<DateTime, Problem> {
     let timezone = TimeZone::from(instant);
-    let instant = timezone.instant(later_local(time_zone::local(instant), duration.months, duration.days)?)?;
+    let instant =
+        timezone.instant(later_local(time_zone::local(instant), duration.months, duration.days)?)?;
     let utc = LocalDateTime { seconds: instant.seconds, nanoseconds: instant.nanoseconds };
     let utc = clock::after(utc, duration.seconds, i64::from(duration.nanoseconds))?;
     timezone.at_instant(utc.seconds, utc.nanoseconds)

@@ -38,11 +38,19 @@ impl Components {
                     ));
                 }
                 ("epochseconds", Value::Integer(seconds)) if kind == Kind::DateTime => {
-                    components.take(kind, name, &Value::DateTime(TimeZone::Offset(0).at_instant(*seconds, 0)?))?;
+                    components.take(
+                        kind,
+                        name,
+                        &Value::DateTime(TimeZone::Offset(0).at_instant(*seconds, 0)?),
+                    )?;
                 }
                 ("epochmillis", Value::Integer(milliseconds)) if kind == Kind::DateTime => {
                     let seconds = milliseconds.div_euclid(1000);
-                    components.take(kind, name, &Value::DateTime(TimeZone::Offset(0).at_instant(seconds, 0)?))?;
+                    components.take(
+                        kind,
+                        name,
+                        &Value::DateTime(TimeZone::Offset(0).at_instant(seconds, 0)?),
+                    )?;
                     // As a field, so that microseconds and nanoseconds add to it.
                     components.fields.set(Field::Millisecond, milliseconds.rem_euclid(1000));
                 }

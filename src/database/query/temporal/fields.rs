@@ -40,7 +40,8 @@ pub(super) const DATE: [Field; 8] = [Year, Month, Day, Week, DayOfWeek, Quarter,
 pub(super) const TIME: [Field; 6] = [Hour, Minute, Second, Millisecond, Microsecond, Nanosecond];
 
 /// The forms of a date within a year. They cannot be mixed.
-const DATE_FORMS: [&[Field]; 4] = [&[Month, Day], &[Week, DayOfWeek], &[Quarter, DayOfQuarter], &[OrdinalDay]];
+const DATE_FORMS: [&[Field]; 4] =
+    [&[Month, Day], &[Week, DayOfWeek], &[Quarter, DayOfQuarter], &[OrdinalDay]];
 
 impl Field {
     /// As Cypher writes it.

@@ -138,7 +138,9 @@ impl Parts {
 fn offset_today(timezone: &TimeZone, now: &DateTime) -> Result<i32, Problem> {
     match timezone {
         TimeZone::Offset(offset) | TimeZone::Zone(_, Some(offset)) => Ok(*offset),
-        TimeZone::Zone(_, None) => Ok(time_zone::offset_of(&timezone.at_instant(now.seconds, now.nanoseconds)?.zone)),
+        TimeZone::Zone(_, None) => {
+            Ok(time_zone::offset_of(&timezone.at_instant(now.seconds, now.nanoseconds)?.zone))
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::{cmp::Ordering, fmt, iter::once, sync::Arc};
 
 use self::{
     leaf::{Leaf, ROWS_MAX},
-    row::{Row, head, cost_delta},
+    row::{Row, cost_delta, head},
 };
 
 /// The first bytes of a leaf's first key, as numbers.

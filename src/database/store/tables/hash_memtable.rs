@@ -8,7 +8,7 @@ use std::{collections::hash_map::Entry, fmt, sync::OnceLock};
 use bytes::Bytes;
 use kotoba_base::hashed::HashMap;
 
-use super::row::{Row, head, cost_delta};
+use super::row::{Row, cost_delta, head};
 
 /// These two bound the conversion to a sorted memtable, which holds the store's write lock.
 const BYTES_MAX: usize = 8 << 20;
@@ -121,7 +121,8 @@ impl HashMemtable {
             rows.sort_unstable_by_key(|(digit, _)| *digit);
             for same_digit in rows.chunk_by(|one, next| one.0 == next.0) {
                 unsorted.extend(
-                    (same_digit.len() > 1).then(|| (start..start + same_digit.len(), depth + size_of::<u64>())),
+                    (same_digit.len() > 1)
+                        .then(|| (start..start + same_digit.len(), depth + size_of::<u64>())),
                 );
                 start += same_digit.len();
             }

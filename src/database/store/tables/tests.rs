@@ -110,7 +110,10 @@ fn reads_find_rows_across_index_and_filter_partitions() {
     all.retain(|key, _| !removed.contains_key(key));
     for three in keys.windows(3) {
         let (start, end) = (&three[0], &three[2]);
-        assert_eq!(tables.get(start).expect("the store is healthy").as_deref(), all.get(start).map(Vec::as_slice));
+        assert_eq!(
+            tables.get(start).expect("the store is healthy").as_deref(),
+            all.get(start).map(Vec::as_slice)
+        );
         for descending in [false, true] {
             let range = ScanRange { start, end: Some(end), descending };
             let mut found = scan(&tables, &range).expect("the store is healthy");

@@ -289,7 +289,9 @@ impl Node {
         self.grace = self.grace.and_then(|grace| grace.remaining(now.monotonic));
         if self.grace.is_some() {
             let groups: Vec<_> = self.groups.keys().copied().collect();
-            return groups.into_iter().for_each(|group| self.advance(group, |replica| replica.force_heartbeat(now)));
+            return groups
+                .into_iter()
+                .for_each(|group| self.advance(group, |replica| replica.force_heartbeat(now)));
         }
         // A step may set a deadline that is due again at once; those wait for the next tick.
         let due: Vec<_> = self

@@ -140,7 +140,8 @@ impl Pulses {
 
     /// Marks the peers that have newly timed out as suspected, and returns them.
     pub(super) fn newly_suspected(&mut self, now: Instant) -> Vec<PeerId> {
-        let Some(timing) = self.timing.filter(|_| self.hibernating > 0 && !mutant!(HibernationMissesSilentNode))
+        let Some(timing) =
+            self.timing.filter(|_| self.hibernating > 0 && !mutant!(HibernationMissesSilentNode))
         else {
             return Vec::new();
         };

@@ -54,7 +54,10 @@ impl Replica {
         assert!(self.outputs.is_empty(), "drain poll_output to None before");
         let timing = self.settings.timing;
         assert!(timing.heartbeat < timing.election, "a heartbeat precedes the election timeout");
-        assert!(timing.lease.is_none() && self.given_promise.is_none(), "leases are unsound in abstract time");
+        assert!(
+            timing.lease.is_none() && self.given_promise.is_none(),
+            "leases are unsound in abstract time"
+        );
         assert!(self.follower_reads.is_empty(), "reads are not modelled");
         self.draws = 0;
         self.leaderless_timeouts = 0;

@@ -69,8 +69,12 @@ impl Message {
     /// Encodes the message, without its payloads.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let wire =
-            WireMessage { from: self.from.0, to: self.to.0, term: self.term.into(), body: WireBody::of(&self.body) };
+        let wire = WireMessage {
+            from: self.from.0,
+            to: self.to.0,
+            term: self.term.into(),
+            body: WireBody::of(&self.body),
+        };
         postcard::to_extend(&wire, vec![VERSION]).expect("numbers and lists always encode")
     }
 
@@ -325,9 +329,10 @@ impl WireMessage {
                 }
                 Body::Delegate(Box::new(Delegate::Ready(built)))
             }
-            WireBody::SendChunk { to, chunk } => {
-                Body::Delegate(Box::new(Delegate::Send { to: ReplicaId(to), chunk: Box::new(chunk.chunk()?) }))
-            }
+            WireBody::SendChunk { to, chunk } => Body::Delegate(Box::new(Delegate::Send {
+                to: ReplicaId(to),
+                chunk: Box::new(chunk.chunk()?),
+            })),
             WireBody::TimeoutNow { last } => Body::TimeoutNow(TimeoutNow { last: last.into() }),
             WireBody::ReadIndex { boot, number, by_lease } => Body::ReadIndex(ReadIndex {
                 question: question(boot, number),

@@ -82,7 +82,8 @@ impl Replica {
             Stage::Probe { .. } | Stage::Replicate { .. } => (progress.matched, keep_bytes),
         });
         let most_bytes = if mutant!(LogRetentionIgnoresDiskSpace) { u64::MAX } else { most_bytes };
-        let affordable = needs.filter(|&(index, budget)| self.log.bytes_after(index) <= budget.min(most_bytes));
+        let affordable =
+            needs.filter(|&(index, budget)| self.log.bytes_after(index) <= budget.min(most_bytes));
         affordable.map(|(index, _)| index).min().unwrap_or_else(|| self.log.last().index)
     }
 }

@@ -34,7 +34,10 @@ impl Replica {
         let known = known.unwrap_or(Delegated { to: delegate, requested_in: Round(0), ready: None });
         let ready = known.ready.filter(|ready| ready.index >= at_least);
         let should_request = ready.is_none() && known.requested_in < round;
-        leader.delegated = Some(Delegated { requested_in: if should_request { round } else { known.requested_in }, ..known });
+        leader.delegated = Some(Delegated {
+            requested_in: if should_request { round } else { known.requested_in },
+            ..known
+        });
         if should_request {
             self.send(delegate, Body::Delegate(Box::new(Delegate::Prepare { at_least })));
         }
@@ -145,7 +148,12 @@ impl Replica {
     }
 
     /// Abandons the delegate's transfers that `ends` selects, so that they look for another snapshot.
-    fn abandon_transfers(&mut self, now: Now, delegate: ReplicaId, ends: impl Fn(&SnapshotDescriptor) -> bool) {
+    fn abandon_transfers(
+        &mut self,
+        now: Now,
+        delegate: ReplicaId,
+        ends: impl Fn(&SnapshotDescriptor) -> bool,
+    ) {
         let Some(leader) = self.leader_mut() else { return };
         for (_, progress) in &mut leader.followers {
             if let Stage::Snapshot(sending) = &mut progress.stage

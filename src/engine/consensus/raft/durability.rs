@@ -9,7 +9,7 @@ use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use super::{
     contract::{AppendPlan, Output, WriteFault, WritePlan},
     message::{Body, Message},
-    repair::{Repair, MaybeRepair},
+    repair::{MaybeRepair, Repair},
     replica::Replica,
     role::Role,
     snapshot::SnapshotMeta,
@@ -209,7 +209,10 @@ impl Durability {
             self.settled += 1;
             self.durable = self.durable.max(reaches);
         }
-        assert!(self.issued - self.settled == self.outstanding.len() as u64, "each unsettled write is tracked");
+        assert!(
+            self.issued - self.settled == self.outstanding.len() as u64,
+            "each unsettled write is tracked"
+        );
         if let Some(repair) = &mut self.repair {
             repair.settled(self.settled);
             self.repair.take_if(|repair| repair.is_complete());
@@ -308,7 +311,8 @@ impl Replica {
         let is_candidate = matches!(self.role, Role::Candidate(_));
         let outputs = &mut self.outputs;
         self.durability.held.retain(|(waits_for, message)| {
-            let due = *waits_for <= settled || mutant!(MessageReleasedOneWriteEarly) && *waits_for == settled + 1;
+            let due =
+                *waits_for <= settled || mutant!(MessageReleasedOneWriteEarly) && *waits_for == settled + 1;
             // Drop messages of an earlier term, and vote requests of a replica that is no longer a candidate, whose log may have
             // changed since.
             let is_vote_request = matches!(message.body, Body::RequestVote(_));

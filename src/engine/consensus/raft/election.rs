@@ -198,7 +198,8 @@ impl Replica {
 
     fn send_vote_reply(&mut self, to: ReplicaId, request: &RequestVote, vote: Vote) {
         let granted = vote == Vote::Granted;
-        let reply = RequestVoteReply { ballot: request.ballot, campaign_term: request.campaign_term, granted };
+        let reply =
+            RequestVoteReply { ballot: request.ballot, campaign_term: request.campaign_term, granted };
         let message = self.message(to, Body::RequestVoteReply(reply));
         match request.ballot {
             // Election Safety: a vote is sent only once it is durable.

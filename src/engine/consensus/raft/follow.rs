@@ -134,7 +134,8 @@ impl Replica {
         if truncate_from.is_some() {
             self.truncate(first);
         }
-        let range = if first == append.entries.first { append.entries } else { suffix(&append.entries, first) };
+        let range =
+            if first == append.entries.first { append.entries } else { suffix(&append.entries, first) };
         self.log.append(&range);
         let last = self.log.last().index;
         self.record_age(now, last, append.created);

@@ -31,7 +31,9 @@ impl Replica {
     /// The leader, which may be this replica, if the group hibernates.
     pub(crate) fn hibernating_leader(&self) -> Option<ReplicaId> {
         match &self.role {
-            Role::Leader(leader) => matches!(leader.pace, Pace::Hibernating { .. }).then_some(self.settings.id),
+            Role::Leader(leader) => {
+                matches!(leader.pace, Pace::Hibernating { .. }).then_some(self.settings.id)
+            }
             Role::Follower(Follower { leader: Some(following), .. }) => {
                 (!following.silence.is_zero()).then_some(following.leader)
             }
@@ -82,7 +84,8 @@ impl Replica {
         // Jitter spreads the heartbeats of a node's groups.
         let silence = if hibernates { self.draw_duration(longest / 2, longest / 2) } else { Duration::ZERO };
         if let Some(leader) = self.leader_mut() {
-            leader.pace = if hibernates { Pace::Hibernating { since: now.monotonic, silence } } else { Pace::Active };
+            leader.pace =
+                if hibernates { Pace::Hibernating { since: now.monotonic, silence } } else { Pace::Active };
         }
     }
 
@@ -109,7 +112,10 @@ impl Replica {
             && !busy
             && !self.configuration().is_joint()
             && now.monotonic.since(leader.last_active) >= election
-            && leader.followers.iter().all(|(id, progress)| holds_all(progress) || is_absent_voter(*id, progress))
+            && leader
+                .followers
+                .iter()
+                .all(|(id, progress)| holds_all(progress) || is_absent_voter(*id, progress))
     }
 
     /// When the leader's next heartbeat is due, after one at `now`.

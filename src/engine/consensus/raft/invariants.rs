@@ -81,7 +81,10 @@ impl Replica {
             self.configuration_index() >= start.index && self.configuration_index() <= last.index,
             "the configuration in force is within the log"
         );
-        assert!(self.follower_reads.count() <= self.settings.limits.reads_waiting, "reads wait within their limit");
+        assert!(
+            self.follower_reads.count() <= self.settings.limits.reads_waiting,
+            "reads wait within their limit"
+        );
         match &self.role {
             Role::Leader(leader) => self.check_leader(leader),
             Role::Candidate(_) => {

@@ -90,7 +90,13 @@ impl Replica {
     }
 
     /// Appends entries of the current term. Leader Append-Only: a leader never overwrites or deletes its entries.
-    pub(super) fn append_as_leader(&mut self, now: Now, count: u64, bytes: u64, source: EntrySource) -> Position {
+    pub(super) fn append_as_leader(
+        &mut self,
+        now: Now,
+        count: u64,
+        bytes: u64,
+        source: EntrySource,
+    ) -> Position {
         assert!(matches!(self.role, Role::Leader(_)), "Log Matching: only the leader creates entries");
         self.wake(now);
         let before = self.log.last().index;

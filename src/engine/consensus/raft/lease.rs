@@ -110,7 +110,9 @@ impl Replica {
         let commit_is_current = self.commit >= leader.first_of_term || mutant!(LeaseReadBeforeTermCommit);
         // A `TimeoutNow` may arrive arbitrarily late, and its recipient may then win an election despite the promises.
         let timeout_now_sent = leader.timeout_now_sent.is_some() && !mutant!(LeaseReadAfterTimeoutNow);
-        commit_is_current && !timeout_now_sent && began.is_some_and(|began| now.monotonic < began + options.lease())
+        commit_is_current
+            && !timeout_now_sent
+            && began.is_some_and(|began| now.monotonic < began + options.lease())
     }
 
     /// Notes a lease read, so that the lease is renewed for a while.
@@ -143,7 +145,10 @@ impl Replica {
     /// Records a follower's promise, dated at the start of the round that requested it.
     pub(super) fn count_promise(&mut self, now: Now, from: ReplicaId, round: Round) {
         let Some(leader) = self.leader_mut() else { return };
-        let Some(&(_, began)) = leader.lease.requests.iter().find(|(requested, _)| *requested == round) else { return };
+        let Some(&(_, began)) = leader.lease.requests.iter().find(|(requested, _)| *requested == round)
+        else {
+            return;
+        };
         let began = if mutant!(LeaseStartsAtResponse) { now.monotonic } else { began };
         if let Some(progress) = leader.progress_mut(from) {
             progress.promised = progress.promised.max(Some(began));
@@ -165,8 +170,9 @@ impl Replica {
     /// Whether a promise forbids this vote. It does not forbid a leadership transfer to a term after the promise's, because that
     /// leader has given up its lease.
     pub(super) fn promise_forbids_vote(&self, now: Now, request: &RequestVote) -> bool {
-        let released =
-            |given: GivenPromise| request.reason == CampaignReason::Transfer && given.term < request.campaign_term;
+        let released = |given: GivenPromise| {
+            request.reason == CampaignReason::Transfer && given.term < request.campaign_term
+        };
         self.bound_until(now).is_some() && !self.given_promise.is_some_and(released)
     }
 

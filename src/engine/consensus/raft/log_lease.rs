@@ -114,7 +114,8 @@ impl Replica {
     pub(super) fn log_is_lease(&self, leader: &Leader, options: &LeaseTerms, now: Now) -> bool {
         let latest = self.ages.as_ref().and_then(|ages| ages.latest(self.commit));
         let own = latest.filter(|stamp| stamp.index >= leader.first_of_term);
-        leader.timeout_now_sent.is_none() && own.is_some_and(|stamp| now.monotonic < stamp.appended + options.lease())
+        leader.timeout_now_sent.is_none()
+            && own.is_some_and(|stamp| now.monotonic < stamp.appended + options.lease())
     }
 
     /// The limbo region, if a new leader holds an inherited lease. It may serve the reads that do not conflict with those entries.

@@ -90,7 +90,11 @@ impl SnapshotTransfer {
         Self::new(None, None, now)
     }
 
-    pub(super) fn new(snapshot: Option<SnapshotDescriptor>, delegate: Option<ReplicaId>, now: Instant) -> Self {
+    pub(super) fn new(
+        snapshot: Option<SnapshotDescriptor>,
+        delegate: Option<ReplicaId>,
+        now: Instant,
+    ) -> Self {
         Self {
             snapshot,
             delegate,

@@ -67,7 +67,8 @@ impl Replica {
             return;
         }
         let first = self.follower_reads.waiting.is_empty();
-        self.follower_reads.mode = if first || mode == ReadMode::Index { mode } else { self.follower_reads.mode };
+        self.follower_reads.mode =
+            if first || mode == ReadMode::Index { mode } else { self.follower_reads.mode };
         self.follower_reads.leader = self.followed();
         self.follower_reads.waiting.push(read);
         self.request_read_index(now);
@@ -108,7 +109,8 @@ impl Replica {
     /// Resends a request that has timed out. It keeps its id, because all its reads arrived before it was first sent.
     pub(super) fn retry_read_index(&mut self, now: Now) {
         let due = self.read_index_due().is_some_and(|at| at <= now.monotonic);
-        if let (Some((leader, _)), Some(in_flight)) = (self.follower_reads.leader, &mut self.follower_reads.in_flight)
+        if let (Some((leader, _)), Some(in_flight)) =
+            (self.follower_reads.leader, &mut self.follower_reads.in_flight)
             && due
         {
             in_flight.sent_at = now.monotonic;
@@ -122,7 +124,8 @@ impl Replica {
     pub(super) fn on_read_index_reply(&mut self, now: Now, from: ReplicaId, reply: ReadIndexReply) {
         let from_leader = self.follower_reads.leader.is_some_and(|(leader, _)| leader == from);
         let is_answered = |in_flight: &mut InFlight| {
-            from_leader && (in_flight.request.question == reply.question || mutant!(StaleReadIndexReplyAccepted))
+            from_leader
+                && (in_flight.request.question == reply.question || mutant!(StaleReadIndexReplyAccepted))
         };
         let Some(in_flight) = self.follower_reads.in_flight.take_if(is_answered) else { return };
         for read in in_flight.reads {
@@ -130,7 +133,10 @@ impl Replica {
                 continue;
             }
             self.outputs.push_back(match reply.index {
-                Some(index) if index > self.reached_by_log() && self.follower_reads.held.len() < READS_WAITING_MAX => {
+                Some(index)
+                    if index > self.reached_by_log()
+                        && self.follower_reads.held.len() < READS_WAITING_MAX =>
+                {
                     self.follower_reads.held.push((read, index));
                     continue;
                 }

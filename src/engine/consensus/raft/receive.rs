@@ -188,7 +188,8 @@ fn is_well_formed(term: Term, body: &Body) -> bool {
                 VoteKind::PreVote => term.next(),
                 VoteKind::Vote => term,
             };
-            let valid_reason = request.ballot == VoteKind::Vote || request.reason == CampaignReason::LeaderLost;
+            let valid_reason =
+                request.ballot == VoteKind::Vote || request.reason == CampaignReason::LeaderLost;
             request.campaign_term == expected && sane(request.last) && valid_reason
         }
         Body::TimeoutNow(request) => sane(request.last),

@@ -36,7 +36,8 @@ impl Replica {
             self.configuration_index() <= self.commit || mutant!(OverlappingConfigChanges),
             "a membership change starts only after the previous one is committed"
         );
-        let last = self.append_as_leader(now, 1, 0, EntrySource::Configuration(Box::new(configuration.clone())));
+        let last =
+            self.append_as_leader(now, 1, 0, EntrySource::Configuration(Box::new(configuration.clone())));
         self.enter_configuration(ConfigurationEntry { index: last.index, configuration });
         self.adjust_followers(now);
         // The smaller quorum may already have confirmed a round, and no further reply may come to trigger the check.
@@ -71,7 +72,10 @@ impl Replica {
     }
 
     /// The configuration that results from the change.
-    fn target_configuration(&self, change: ConfigurationChange) -> Result<Configuration, ReconfigurationRefusal> {
+    fn target_configuration(
+        &self,
+        change: ConfigurationChange,
+    ) -> Result<Configuration, ReconfigurationRefusal> {
         let mut target = self.configuration().clone();
         let done = match change {
             ConfigurationChange::AddLearner(replica) => {

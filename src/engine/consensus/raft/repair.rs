@@ -264,15 +264,15 @@ impl Replica {
 
     /// Sends the last requested entry, and as many of its predecessors as are intact here.
     fn send_repair_entries(&mut self, to: ReplicaId, LostRange { first, last }: LostRange) {
-        if !self.log.holds(last)
-            || mutant!(DamagedReplicaRefusesRepair) && self.durability.repair().is_some()
+        if !self.log.holds(last) || mutant!(DamagedReplicaRefusesRepair) && self.durability.repair().is_some()
         {
             return;
         }
         let entries_max = self.settings.limits.append_entries;
         let last_lost = self.durability.repair().and_then(|repair| repair.last_up_to(last.index));
         let unavailable_to = last_lost.unwrap_or_default().max(self.log.start().index);
-        let first = first.max(unavailable_to.next()).max(Index((last.index.0 + 1).saturating_sub(entries_max)));
+        let first =
+            first.max(unavailable_to.next()).max(Index((last.index.0 + 1).saturating_sub(entries_max)));
         if first > last.index {
             return;
         }
@@ -317,7 +317,8 @@ impl Replica {
         let leaderless = matches!(self.role, Role::Follower(Follower { leader: None, .. }));
         let timeout = self.settings.timing.election;
         let Some(repair) = self.durability.repair_mut().filter(|_| leaderless) else { return false };
-        let expected = repair.snapshot_source == Some(from) || repair.requested.is_some_and(|(requested, _)| requested == from);
+        let expected = repair.snapshot_source == Some(from)
+            || repair.requested.is_some_and(|(requested, _)| requested == from);
         if expected {
             (repair.snapshot_source, repair.next) = (Some(from), now.monotonic + timeout);
         }

@@ -272,7 +272,10 @@ impl Replica {
             hard_state: restored.hard_state,
             // The time of a stored promise is unknown, so its full duration starts again.
             given_promise: restored.hard_state.promise.filter(|_| !mutant!(RestartIgnoresLeasePromise)).map(
-                |promise| GivenPromise { term: restored.hard_state.term, until: now.monotonic + promise.duration() },
+                |promise| GivenPromise {
+                    term: restored.hard_state.term,
+                    until: now.monotonic + promise.duration(),
+                },
             ),
             ages: Ages::after_restart(&settings.timing, now),
             follower_reads: FollowerReads::default(),

@@ -48,7 +48,8 @@ impl Replica {
         let Role::Leader(leader) = &self.role else { return None };
         let ready = self.successors().filter_map(|voter| {
             let progress = leader.progress(voter)?;
-            (self.is_responsive(now, progress) && self.is_caught_up(progress)).then_some((voter, progress.matched))
+            (self.is_responsive(now, progress) && self.is_caught_up(progress))
+                .then_some((voter, progress.matched))
         });
         let best = ready
             .max_by_key(|&(voter, matched)| (matched, voter > self.settings.id, core::cmp::Reverse(voter)));
@@ -89,7 +90,8 @@ impl Replica {
         if !caught_up || !committed || sent_in == Some(leader.round) {
             return;
         }
-        leader.transfer = leader.transfer.map(|transfer| Transfer { sent_in: Some(leader.round), ..transfer });
+        leader.transfer =
+            leader.transfer.map(|transfer| Transfer { sent_in: Some(leader.round), ..transfer });
         leader.timeout_now_sent.get_or_insert(now.monotonic);
         self.send(to, Body::TimeoutNow(TimeoutNow { last }));
     }

@@ -74,7 +74,8 @@ impl Replica {
         let (durable, commit, last) = (self.durability.durable(), self.commit, self.log.last().index);
         let Role::Leader(leader) = &self.role else { return };
         let match_index = |voter| self.match_index(leader, voter);
-        let held_by_full = |copies| quorum::copied(self.configuration(), copies, match_index).unwrap_or(commit);
+        let held_by_full =
+            |copies| quorum::copied(self.configuration(), copies, match_index).unwrap_or(commit);
         let (copied, lone) = (held_by_full(COPIES), held_by_full(1));
         let accepted = self.configuration().lone_copy;
         let Some(leader) = self.leader_mut() else { return };

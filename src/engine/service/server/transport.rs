@@ -242,8 +242,9 @@ async fn stream(
         .http2_keep_alive_interval(election)
         .keep_alive_timeout(TIMEOUT_ELECTIONS * election)
         .keep_alive_while_idle(true);
-    let mut client =
-        tonic::client::Grpc::new(tokio::time::timeout(TIMEOUT_ELECTIONS * election, endpoint.connect()).await??);
+    let mut client = tonic::client::Grpc::new(
+        tokio::time::timeout(TIMEOUT_ELECTIONS * election, endpoint.connect()).await??,
+    );
     client.ready().await?;
     let packets = UnboundedReceiverStream::new(packets).map(without_permit);
     client.client_streaming(Request::new(packets), PathAndQuery::from_static(PATH), RawCodec).await?;

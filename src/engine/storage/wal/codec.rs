@@ -512,11 +512,7 @@ impl Checkpoint {
         }
         let damage = [number(5), number(6), number(7), number(8), number(9)];
         Some(Self {
-            hard_state: HardState {
-                term: Term(number(1)),
-                vote,
-                promise: decode_promise(u32_at(fixed, 4))?,
-            },
+            hard_state: HardState { term: Term(number(1)), vote, promise: decode_promise(u32_at(fixed, 4))? },
             start: SnapshotMeta { position, configuration: decode_configuration(configuration)? },
             entries_follow: flags & Self::ENTRIES_FOLLOW != 0,
             damage: (flags & Self::DAMAGED != 0).then_some(damage),

@@ -168,8 +168,8 @@ impl EntryIndex {
             *self = Self::new(to);
             return;
         }
-        let purged = usize::try_from(to.index.0 - self.base.index.0)
-            .expect("an in-memory entry count fits in usize");
+        let purged =
+            usize::try_from(to.index.0 - self.base.index.0).expect("an in-memory entry count fits in usize");
         self.places.drain(..purged);
         self.damaged = self.damaged.split_off(&to.index.next());
         while self.terms.front().is_some_and(|run| run.index <= to.index) {

@@ -211,7 +211,9 @@ impl<'a> Scan<'a> {
             return Some(Completed { end, next: next.next() });
         }
         // A mark is written with the following batch, so the batch that it names was complete.
-        let trailing = candidate_offsets().filter(|(_, bytes)| Mark::has_magic(bytes)).filter_map(|(at, _)| self.mark(at));
+        let trailing = candidate_offsets()
+            .filter(|(_, bytes)| Mark::has_magic(bytes))
+            .filter_map(|(at, _)| self.mark(at));
         let marks = self.marks.iter().copied().chain(trailing);
         let mark = marks
             .filter(|mark| mark.sequence >= next && mark.end > offset && !mutant!(CompletionMarkIgnored));

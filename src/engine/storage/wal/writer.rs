@@ -195,7 +195,8 @@ impl<D: Disk> WalWriter<D> {
             return Ok(());
         }
         let name = segment_name(segment);
-        let mut bytes = vec![0; usize::try_from(batch.end - batch.start).expect("recovery held the batch in memory")];
+        let mut bytes =
+            vec![0; usize::try_from(batch.end - batch.start).expect("recovery held the batch in memory")];
         let mut result = self.disk.read_at(&name, batch.start, &mut bytes);
         if result.is_ok() && !mutant!(RecoverySyncsWithoutRewrite) {
             result = self.disk.write_at(&name, batch.start, &bytes);
@@ -418,7 +419,10 @@ impl<D: Disk> WalWriter<D> {
     fn write_flush_note(&mut self) {
         if self.has_note_file {
             let Mark { sequence, end } = self.segment.last_mark;
-            assert!(end <= self.segment.tail && sequence < self.next, "the flush note is never ahead of the log");
+            assert!(
+                end <= self.segment.tail && sequence < self.next,
+                "the flush note is never ahead of the log"
+            );
             let end = SegmentEnd { segment: self.segment.number, offset: end, sequence };
             let flushed = Flushed { log: self.log, boot: self.boot, end };
             let _ = self.disk.write_at(FLUSHED_FILE, flushed.offset(), &flushed.encode());

@@ -47,14 +47,20 @@ pub(super) async fn check(
     let compare = |record: Result<Record<String>, ClusterError>| async move {
         let record = record?;
         let known = named.get(key_hash(record.name.as_bytes()))?.unwrap_or_default();
-        let in_cluster = known.in_cluster.map(|(in_cluster, _)| in_cluster).filter(|in_cluster| known.new != Some(*in_cluster));
+        let in_cluster = known
+            .in_cluster
+            .map(|(in_cluster, _)| in_cluster)
+            .filter(|in_cluster| known.new != Some(*in_cluster));
         // A CID names one node in any file.
-        let Some(in_cluster) = in_cluster.map(Cid::from_digest).filter(|in_cluster| record.name.parse() != Ok(*in_cluster))
+        let Some(in_cluster) =
+            in_cluster.map(Cid::from_digest).filter(|in_cluster| record.name.parse() != Ok(*in_cluster))
         else {
             return Ok(None);
         };
-        let from =
-            ReadFrom { partition: Some(partition_of(&in_cluster.to_bytes(), partitions)), ..ReadFrom::default() };
+        let from = ReadFrom {
+            partition: Some(partition_of(&in_cluster.to_bytes(), partitions)),
+            ..ReadFrom::default()
+        };
         let Some(node) = client.entity(&in_cluster.to_string(), from.clone()).await? else { return Ok(None) };
         let labels = marks_of(client, &node, from).await?.labels;
         let old = Node { labels, properties: properties_from_wire(node.properties)? };

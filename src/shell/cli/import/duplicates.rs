@@ -47,7 +47,11 @@ pub(super) async fn check(
     for record in load.sink.nodes.read()?.chain(load.sink.implied.read()?) {
         let record = record?;
         if record.marks.labels.is_empty()
-            || load.sink.named.get(key_hash(record.name.as_bytes()))?.is_some_and(|it| it.in_cluster.is_some())
+            || load
+                .sink
+                .named
+                .get(key_hash(record.name.as_bytes()))?
+                .is_some_and(|it| it.in_cluster.is_some())
         {
             continue;
         }

@@ -91,7 +91,9 @@ fn note(named: &mut SpillMap<Named>, node: &v1::Entity) -> Result<bool, ClusterE
             // Of several, the one that was created from the same content is meant.
             Some((in_cluster, _)) if in_cluster == identity || known.new == Some(in_cluster) => continue,
             Some(_) if known.new != Some(identity) => known.is_shared = true,
-            Some(_) | None => (known.in_cluster, known.is_shared) = (Some((identity, node.generation)), false),
+            Some(_) | None => {
+                (known.in_cluster, known.is_shared) = (Some((identity, node.generation)), false)
+            }
         }
         named.set(name, known)?;
     }

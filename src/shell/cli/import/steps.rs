@@ -169,8 +169,13 @@ impl Step {
                 let is_same = marks.labels.is_subset(&marked.labels) && properties.iter().all(is_same);
                 Ok(if is_same { Change::Unchanged } else { Change::Changed })
             }
-            Action::Connect { label, target, generations: (Some(source_generation), Some(target_generation)) } => {
-                let [source_generation, target_generation] = [source_generation, target_generation].map(Generation);
+            Action::Connect {
+                label,
+                target,
+                generations: (Some(source_generation), Some(target_generation)),
+            } => {
+                let [source_generation, target_generation] =
+                    [source_generation, target_generation].map(Generation);
                 let edge = EdgeBlock {
                     label,
                     source: self.node,

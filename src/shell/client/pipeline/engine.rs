@@ -212,7 +212,8 @@ impl Engine {
         self.leaders.retain(|_, leader| *leader != lane);
         self.client.avoid(&self.lanes[lane].address);
         self.refresh(now);
-        let is_lost = |flight: &InFlightWrite| matches!(flight.stage, Stage::Sent { lane: on, .. } if on == lane);
+        let is_lost =
+            |flight: &InFlightWrite| matches!(flight.stage, Stage::Sent { lane: on, .. } if on == lane);
         let lost: Vec<u64> =
             self.window.iter().filter(|(_, flight)| is_lost(flight)).map(|(id, _)| id).collect();
         let (is_denied, nodes) = (

@@ -59,7 +59,9 @@ impl ClosingService {
             if peer == self.router.peer() {
                 return self.serve_closed(&partitions);
             }
-            match calls::send(&self.router, peer, || Call::Closed(partitions.clone()), ADMISSION_TIMEOUT).await {
+            match calls::send(&self.router, peer, || Call::Closed(partitions.clone()), ADMISSION_TIMEOUT)
+                .await
+            {
                 Ok(Some(Reply::Closed(closed))) if closed.len() == partitions.len() => closed,
                 _ => vec![None],
             }

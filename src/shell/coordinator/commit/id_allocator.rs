@@ -62,10 +62,8 @@ impl IdAllocator {
         let claim = self.registers.claim_register_version().await?;
         let ids = numeric_id::claimed_range(&self.router.routing.meta().cluster_id.to_string(), claim);
         let (op, until) = (ReadOp::NumericIds(IdQuery::AnyIn(ids.clone())), self.router.deadline());
-        let reads = self
-            .router
-            .partitions()
-            .map(|partition| self.reads.read_latest(partition, op.clone(), until));
+        let reads =
+            self.router.partitions().map(|partition| self.reads.read_latest(partition, op.clone(), until));
         let is_free = try_join_all(reads).await?.iter().all(|response| response.found.is_empty());
         Ok(if is_free { ids } else { Range::default() })
     }

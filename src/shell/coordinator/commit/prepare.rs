@@ -71,7 +71,11 @@ impl Transaction {
             let user = self.activity.client.login.name();
             self.commit_writes(prepared.writes, prepared.header, user).await?;
         }
-        if deferred.is_empty() { Ok(()) } else { Box::pin(manager.apply_deferred(deferred, has_writes)).await }
+        if deferred.is_empty() {
+            Ok(())
+        } else {
+            Box::pin(manager.apply_deferred(deferred, has_writes)).await
+        }
     }
 
     /// The part of a commit that has no effect yet. `None`: there is nothing to write.

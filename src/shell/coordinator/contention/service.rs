@@ -123,7 +123,9 @@ impl LockService {
     pub(super) async fn send(&self, request: LockRequest) -> Option<LockStatus> {
         match self.router.route(GroupId::META, 0) {
             Route::Here => self.serve(request).await,
-            Route::Peer(peer) => self.reads.send_remote(peer, &RemoteRequest::Lock(request), RESPONSE_TIMEOUT).await?,
+            Route::Peer(peer) => {
+                self.reads.send_remote(peer, &RemoteRequest::Lock(request), RESPONSE_TIMEOUT).await?
+            }
             Route::Nobody => None,
         }
     }

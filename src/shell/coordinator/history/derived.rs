@@ -44,15 +44,26 @@ fn label(directory: &Directory, id: DatabaseId) -> String {
 
 impl TransactionManager {
     /// Repeats this database's erasure in derived ones. Returns when the nodes have rewritten their files, or the erasure's wait is over.
-    pub(super) async fn erase_derived(self: &Arc<Self>, erasure: &Erasure) -> Result<ErasureOutcome, ClusterError> {
+    pub(super) async fn erase_derived(
+        self: &Arc<Self>,
+        erasure: &Erasure,
+    ) -> Result<ErasureOutcome, ClusterError> {
         let (databases, id, began) = (self.databases()?, self.database().id, Instant::now());
         let mut changes = self.router.handle.shared.directory.subscribe();
-        let (mut outcome, mut visited, mut erased) = (ErasureOutcome::default(), BTreeSet::new(), vec![self.home()]);
+        let (mut outcome, mut visited, mut erased) =
+            (ErasureOutcome::default(), BTreeSet::new(), vec![self.home()]);
         // A key resolves to the node that has it in this database. Only an unknown key is looked up again.
-        let requests = Vec::from_iter(erasure.calls.iter().map(|(request, resolved)| Request {
-            targets:
-                resolved.entities.iter().copied().map(Target::Identity).chain(resolved.unknown.clone()).collect(),
-            ..*request
+        let requests = Vec::from_iter(erasure.calls.iter().map(|(request, resolved)| {
+            Request {
+                targets: resolved
+                    .entities
+                    .iter()
+                    .copied()
+                    .map(Target::Identity)
+                    .chain(resolved.unknown.clone())
+                    .collect(),
+                ..*request
+            }
         }));
         let kept = Vec::from_iter(erasure.entities(true));
         loop {

@@ -421,8 +421,12 @@ impl Transaction {
         Ok(row)
     }
 
-    pub(super) async fn resolve_targets(&mut self, request: &Request) -> Result<ResolvedTargets, ClusterError> {
-        let (mut resolved, mut named, mut edges) = (ResolvedTargets::default(), BTreeSet::new(), BTreeSet::new());
+    pub(super) async fn resolve_targets(
+        &mut self,
+        request: &Request,
+    ) -> Result<ResolvedTargets, ClusterError> {
+        let (mut resolved, mut named, mut edges) =
+            (ResolvedTargets::default(), BTreeSet::new(), BTreeSet::new());
         for target in &request.targets {
             match target {
                 Target::Identity(identity) => _ = named.insert(*identity),

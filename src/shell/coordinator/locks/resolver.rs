@@ -121,7 +121,10 @@ impl IntentResolver {
 
 impl PartitionLogs for IntentResolver {
     async fn propose(&self, partition: PartitionId, entry: &Entry) -> Result<Outcome, ClusterError> {
-        self.proposer.propose_once(partition, entry, self.router.deadline()).await.map_err(without_unknown_outcome)
+        self.proposer
+            .propose_once(partition, entry, self.router.deadline())
+            .await
+            .map_err(without_unknown_outcome)
     }
 
     async fn resolve(&self, partition: PartitionId, entry: &Entry) -> Result<(), ClusterError> {

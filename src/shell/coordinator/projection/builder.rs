@@ -299,7 +299,8 @@ impl Builder {
         }
         self.fenced_at = Some(Instant::now());
         let (fence, voters) = manager.router.handle.fence_request(FenceCommand::Create).await?;
-        let timestamp = manager.timestamps.allocate_timestamp(Instant::now() + ADMISSION_TIMEOUT).await.ok()?;
+        let timestamp =
+            manager.timestamps.allocate_timestamp(Instant::now() + ADMISSION_TIMEOUT).await.ok()?;
         Some((StandingFence { fence, voters }, timestamp))
     }
 

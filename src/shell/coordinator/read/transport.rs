@@ -101,7 +101,11 @@ pub(crate) struct Codec {
 }
 
 impl Codec {
-    pub(crate) fn write(&mut self, admitted_read: AdmittedRead, timestamp: Timestamp) -> postcard::Result<Vec<u8>> {
+    pub(crate) fn write(
+        &mut self,
+        admitted_read: AdmittedRead,
+        timestamp: Timestamp,
+    ) -> postcard::Result<Vec<u8>> {
         let AdmittedRead { ask: PartitionRead { question, after, until, limit, .. }, admitted, ignored } =
             admitted_read;
         let known = self.last.take().filter(|(last, _)| Arc::ptr_eq(last, &question));
@@ -258,7 +262,8 @@ impl ReadService {
     ) -> Vec<Answer> {
         let mut followers = Vec::new();
         let route = |(position, admitted_read): (usize, &AdmittedRead)| {
-            let follower = (options.replicas == Replicas::Any).then(|| self.follower_for(admitted_read)).flatten();
+            let follower =
+                (options.replicas == Replicas::Any).then(|| self.follower_for(admitted_read)).flatten();
             let Some(follower) = follower else {
                 return self.server_of(admitted_read.ask.partition, admitted_read.admitted, attempt);
             };
@@ -271,7 +276,8 @@ impl ReadService {
             // The leader may answer where a follower fails, or is replaced by an empty one meanwhile.
             let is_same =
                 self.router.handle.hint(partition.group()).is_some_and(|now| Arc::ptr_eq(&now, &replica));
-            if !is_same || answers[position].as_ref().is_err_and(|error| error.code() != ErrorCode::TooLarge) {
+            if !is_same || answers[position].as_ref().is_err_and(|error| error.code() != ErrorCode::TooLarge)
+            {
                 answers[position] = Err(ClusterError::NoLeader);
             }
         }
@@ -303,7 +309,9 @@ impl ReadService {
                 false => {
                     let groups: Vec<_> = batch
                         .iter()
-                        .map(|admitted_read| (admitted_read.admitted != CLOSED).then(|| admitted_read.ask.partition.group()))
+                        .map(|admitted_read| {
+                            (admitted_read.admitted != CLOSED).then(|| admitted_read.ask.partition.group())
+                        })
                         .collect();
                     let answers = self.read_at(peer, batch, options, memory).await;
                     // Without this, every statement would search anew for the leaders that have moved.
@@ -415,11 +423,16 @@ impl ReadService {
         memory: &ResponseMemory,
     ) -> Vec<Answer> {
         let reads = &self.router.reads;
-        let partitions: Vec<_> = batch.iter().map(|admitted_read| (admitted_read.ask.partition, admitted_read.admitted)).collect();
+        let partitions: Vec<_> =
+            batch.iter().map(|admitted_read| (admitted_read.ask.partition, admitted_read.admitted)).collect();
         let (mut answers, mut open) = (Vec::with_capacity(batch.len()), Vec::new());
         for (admitted_read, admitted) in batch.into_iter().zip(self.admit(&partitions, options).await) {
             answers.push(admitted.and_then(|admitted| {
-                if reads.finds_nothing(admitted_read.ask.partition, &admitted_read.ask.question, options.timestamp) {
+                if reads.finds_nothing(
+                    admitted_read.ask.partition,
+                    &admitted_read.ask.question,
+                    options.timestamp,
+                ) {
                     return Ok((admitted, ReadResponse::default()));
                 }
                 open.push((answers.len(), AdmittedRead { admitted, ..admitted_read }));
@@ -429,10 +442,11 @@ impl ReadService {
         let page_bytes =
             (self.budget.page_bytes() / open.len().max(1)).clamp(ResponseMemory::QUANTUM, ANSWER_BYTES_MAX);
         // This thread may be the driver's.
-        let is_short = open.iter().map(|(_, admitted_read)| estimated_rows(admitted_read)).sum::<usize>() <= INLINE_ROWS_MAX
-            && !open
-                .iter()
-                .any(|(_, admitted_read)| reads.may_scan_long(admitted_read.ask.partition, Some(&admitted_read.ask.question)));
+        let is_short = open.iter().map(|(_, admitted_read)| estimated_rows(admitted_read)).sum::<usize>()
+            <= INLINE_ROWS_MAX
+            && !open.iter().any(|(_, admitted_read)| {
+                reads.may_scan_long(admitted_read.ask.partition, Some(&admitted_read.ask.question))
+            });
         if is_short {
             // Few rows can still be large: then the rest is read on other threads.
             let bytes = Cell::new(0);
@@ -446,7 +460,8 @@ impl ReadService {
             };
             open.retain(|(position, admitted_read)| {
                 if bytes.get() <= bound!(BYTES_IN_PLACE, 500) {
-                    answers[*position] = serve_read(admitted_read.clone(), &**reads, options, page_bytes, &reserve);
+                    answers[*position] =
+                        serve_read(admitted_read.clone(), &**reads, options, page_bytes, &reserve);
                 }
                 bytes.get() > bound!(BYTES_IN_PLACE, 500)
             });
@@ -461,7 +476,9 @@ impl ReadService {
                 let reserve = |bytes| memory.hold(bytes);
                 share
                     .into_iter()
-                    .map(|(_, admitted_read)| serve_read(admitted_read, &*reads, options, page_bytes, &reserve))
+                    .map(|(_, admitted_read)| {
+                        serve_read(admitted_read, &*reads, options, page_bytes, &reserve)
+                    })
                     .collect()
             })
         });
@@ -472,10 +489,9 @@ impl ReadService {
             }
             // A read from a hung disk never returns, and by now the partition may have a leader that can answer.
             let routing = &self.router.routing;
-            if open
-                .iter()
-                .any(|(_, admitted_read)| admitted_read.admitted != CLOSED && !routing.leads(admitted_read.ask.partition.group()))
-            {
+            if open.iter().any(|(_, admitted_read)| {
+                admitted_read.admitted != CLOSED && !routing.leads(admitted_read.ask.partition.group())
+            }) {
                 return answers;
             }
         };
@@ -520,7 +536,8 @@ impl ReadService {
                 if !may_call || !is_selective(&admitted_read) {
                     size = ResponseSize::Any;
                 }
-                let encoded = codec.write(admitted_read, options.timestamp).expect("plain data always encodes");
+                let encoded =
+                    codec.write(admitted_read, options.timestamp).expect("plain data always encodes");
                 bytes += encoded.len();
                 request.looks.push(v1::PartitionLook { partition, look: encoded.into() });
             }
@@ -537,7 +554,10 @@ impl ReadService {
                 }
                 Ok(_) => {
                     response.extend(vec![
-                        Err(ClusterError::new(ErrorCode::Internal, "a node left out answers"));
+                        Err(ClusterError::new(
+                            ErrorCode::Internal,
+                            "a node left out answers"
+                        ));
                         count
                     ]);
                 }

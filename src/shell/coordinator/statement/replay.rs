@@ -27,7 +27,8 @@ impl TransactionManager {
         let is_allowed =
             is_sole_write || transcript.is_replayable() && self.settings().replays_transactions();
         let mut began = None::<Instant>;
-        while is_allowed && activity.may_repeat() && began.is_none_or(|began| began.elapsed() < RETRY_PERIOD) {
+        while is_allowed && activity.may_repeat() && began.is_none_or(|began| began.elapsed() < RETRY_PERIOD)
+        {
             let mut transaction = self.begin_on(activity, options, Some(age)).await?;
             began.get_or_insert_with(Instant::now);
             transaction.expect_statements();

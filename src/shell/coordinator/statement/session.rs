@@ -109,7 +109,8 @@ impl Session {
             transaction.expect_statements();
             self.database = activity.database();
             (self.is_in_transaction, self.freshness) = (true, Some(options.freshness_of(&transaction)));
-            self.open = Open { activity: Some(activity), idle: Some(transaction), options, ..Open::default() };
+            self.open =
+                Open { activity: Some(activity), idle: Some(transaction), options, ..Open::default() };
             if options.only_reads || options.as_of.is_some() {
                 self.open.transcript.abandon();
             }
@@ -170,8 +171,9 @@ impl Session {
             transaction.begin_statement(&statement).await?;
             let buffer =
                 activity.within(pin!(transaction.run_contended(&statement, &parameters, &context))).await?;
-            self.freshness =
-                Some(self.transactions.own_freshness(&activity, self.open.options.freshness_of(&transaction)));
+            self.freshness = Some(
+                self.transactions.own_freshness(&activity, self.open.options.freshness_of(&transaction)),
+            );
             if let Some(buffer) = buffer {
                 self.end_statement(transaction);
                 return Ok(self.keep(result, Rows::Buffered(buffer)));
@@ -266,8 +268,9 @@ impl Session {
                 self.close(result).await?;
             }
             self.is_in_transaction = false;
-            let Open { activity: Some(activity), idle: Some(mut transaction), options, mut transcript, .. } =
-                take(&mut self.open)
+            let Open {
+                activity: Some(activity), idle: Some(mut transaction), options, mut transcript, ..
+            } = take(&mut self.open)
             else {
                 return Err(not_open(self.failure.as_ref()));
             };

@@ -107,7 +107,10 @@ fn check_empty(target: &Path) -> Result<(), ClusterError> {
     for entry in std::fs::read_dir(target).map_err(|error| unwritable(target, &error))? {
         let name = entry.map_err(|error| unwritable(target, &error))?.file_name();
         if name != UNFINISHED && name != LOCK_FILE && name != "lost+found" {
-            let what = format!("{} is not empty, and nothing in it may be replaced; next: name a new directory", target.display());
+            let what = format!(
+                "{} is not empty, and nothing in it may be replaced; next: name a new directory",
+                target.display()
+            );
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         }
     }

@@ -223,7 +223,12 @@ fn enter(own: &LocalNode, genesis: &Genesis) -> Decision {
 }
 
 /// The founding member at an address, if its configuration matches this node's.
-fn accept(own: &LocalNode, plan: &Plan, address: &str, answer: Option<&Answer>) -> Result<GenesisMember, Reason> {
+fn accept(
+    own: &LocalNode,
+    plan: &Plan,
+    address: &str,
+    answer: Option<&Answer>,
+) -> Result<GenesisMember, Reason> {
     let hello = match answer {
         Some(Answer::Hello(hello)) => hello,
         Some(Answer::NotUnderstood(error)) => {

@@ -355,7 +355,8 @@ async fn ask_member(
         Reason::new(code, format!("the cluster does not let node {} in at {address}: {why}", own.node_id))
     };
     let channel = connector.channel(address).map_err(|why| refused(ErrorCode::Network, &why))?;
-    let answer = handshake(channel.clone(), hello.current(), connector.rpc_timeout(), connector.tls.is_some()).await;
+    let answer =
+        handshake(channel.clone(), hello.current(), connector.rpc_timeout(), connector.tls.is_some()).await;
     let member = match answer {
         Answer::Hello(member) => member,
         Answer::Refused(reason) => return Err(reason),

@@ -95,7 +95,13 @@ impl DiskSpaceGuard {
         is_blocked: impl Fn() -> bool + Send + 'static,
         full: impl Fn(bool) + Send + 'static,
     ) -> Self {
-        Self { disk_space, is_blocked: Box::new(is_blocked), full: Box::new(full), jobs: 0, short_since: None }
+        Self {
+            disk_space,
+            is_blocked: Box::new(is_blocked),
+            full: Box::new(full),
+            jobs: 0,
+            short_since: None,
+        }
     }
 
     fn is_open(&self) -> bool {

@@ -15,7 +15,7 @@ use crate::{
     driver::watcher,
     handle::{RequestError, status::GroupFault},
     state::{
-        applier::{ApplyEvent, Job, GroupEntries, Reached},
+        applier::{ApplyEvent, GroupEntries, Job, Reached},
         snapshots::BuildJob,
     },
 };

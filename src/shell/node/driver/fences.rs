@@ -47,7 +47,10 @@ impl<V: Send + 'static> Driver<V> {
         };
         let committed = self.control_replica(database.id.control()).map_or(Index::ZERO, Replica::commit);
         let committed = committed.max(Index(database.barrier.load(Relaxed)));
-        if let Some(fence) = self.leader_state(group).and_then(|leader_state| leader_state.read_tracker.on_meta_commit(committed)) {
+        if let Some(fence) = self
+            .leader_state(group)
+            .and_then(|leader_state| leader_state.read_tracker.on_meta_commit(committed))
+        {
             database.blocking_fence.send_if_modified(|highest| {
                 let is_higher = fence > *highest;
                 *highest = fence.max(*highest);

@@ -160,7 +160,9 @@ impl Held {
             } else if lost_at.is_some() && replicas.suspend(group) {
                 let fault = held.fault.insert(GroupFault::lost_state("the graph store has lost its state"));
                 tracing::error!("{}", fault.error(group).report());
-            } else if let Some(fault) = replicas.node().replica(group).and_then(GroupFault::of_damaged_entries) {
+            } else if let Some(fault) =
+                replicas.node().replica(group).and_then(GroupFault::of_damaged_entries)
+            {
                 tracing::warn!("{}: {fault}", name_of(group));
             }
             groups.push(held);

@@ -152,7 +152,12 @@ impl<V: Send + 'static> Driver<V> {
             Some(peer) => peer == self.shared.peer || self.peers.is_connected(peer),
             None => false,
         };
-        next_step_by_map(&status.configuration, &desired, |member| replica.has_caught_up(member), is_reachable)
+        next_step_by_map(
+            &status.configuration,
+            &desired,
+            |member| replica.has_caught_up(member),
+            is_reachable,
+        )
     }
 
     /// Reports the locally led groups that have reached their desired membership, unless the map already records that.
@@ -227,7 +232,8 @@ impl<V: Send + 'static> Driver<V> {
                     "replicas wait for room on the disk of node {node}; next: enlarge it, or add a node"
                 );
             }
-            (self.moves.too_full, self.moves.next_check) = (too_full, Some(Instant::now() + DISK_FULL_CHECK_INTERVAL));
+            (self.moves.too_full, self.moves.next_check) =
+                (too_full, Some(Instant::now() + DISK_FULL_CHECK_INTERVAL));
             return;
         }
         // A proposal either changes the state, or is repeated at the next check.

@@ -72,7 +72,7 @@ use super::{
     handle::{Command, Responder, Shared, status::GroupFault},
     peers::Peers,
     state::{
-        applier::{ApplyEvent, Job, GroupEntries},
+        applier::{ApplyEvent, GroupEntries, Job},
         snapshots::{BuildJob, SnapshotEvent, SnapshotJob},
         worker::Worker,
     },

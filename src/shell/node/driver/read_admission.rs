@@ -31,7 +31,12 @@ pub(super) struct LeaderState {
 
 impl LeaderState {
     fn new(term: Term, inherited: Index) -> Self {
-        Self { term, read_tracker: ReadTracker::new(inherited), is_timestamp_requested: false, waiting: Vec::new() }
+        Self {
+            term,
+            read_tracker: ReadTracker::new(inherited),
+            is_timestamp_requested: false,
+            waiting: Vec::new(),
+        }
     }
 
     /// Fails the waiting readers after the loss of leadership.
@@ -74,7 +79,8 @@ impl<V: Send + 'static> Driver<V> {
         let (applied, clock, has_clock) = (state.applied, state.clock, state.has_clock());
         let Some(leader_state) = &mut state.leader_state else { return };
         leader_state.read_tracker.on_applied(applied, clock);
-        let opens = has_clock && !leader_state.waiting.is_empty() && leader_state.read_tracker.takes_readers(applied);
+        let opens =
+            has_clock && !leader_state.waiting.is_empty() && leader_state.read_tracker.takes_readers(applied);
         if leader_state.read_tracker.needs_timestamp() && !leader_state.is_timestamp_requested {
             leader_state.is_timestamp_requested = true;
             // A stopping node needs no timestamp.
@@ -89,7 +95,9 @@ impl<V: Send + 'static> Driver<V> {
 
     /// Handles the timestamp of a partition's leader. `None`: the allocation failed.
     pub(super) fn on_timestamp(&mut self, group: GroupId, term: Term, timestamp: Option<Timestamp>) {
-        let Some(leader_state) = self.leader_state(group).filter(|leader_state| leader_state.term == term || mutant!(OldTermTimestampAccepted))
+        let Some(leader_state) = self
+            .leader_state(group)
+            .filter(|leader_state| leader_state.term == term || mutant!(OldTermTimestampAccepted))
         else {
             return;
         };
@@ -197,7 +205,10 @@ impl<V: Send + 'static> Driver<V> {
         let (database, mut partitions) = (&layout.database, layout.id.groups(layout.partitions));
         let leads_all = partitions.all(|group| {
             self.replicas.node().replica(group).is_some_and(is_only_voter)
-                && self.groups.get(&group).is_some_and(|state| state.leader_state.is_some() && state.has_clock())
+                && self
+                    .groups
+                    .get(&group)
+                    .is_some_and(|state| state.leader_state.is_some() && state.has_clock())
         });
         let level = self.shared.level();
         let is_upgrading = (layout.id.groups(layout.partitions))
@@ -219,7 +230,8 @@ impl<V: Send + 'static> Driver<V> {
 
     /// A majority has acknowledged the heartbeat round of a reader's admission.
     pub(super) fn on_confirmed(&mut self, group: GroupId, term: Term, timestamp: Timestamp) {
-        if let Some(leader_state) = self.leader_state(group).filter(|leader_state| leader_state.term == term) {
+        if let Some(leader_state) = self.leader_state(group).filter(|leader_state| leader_state.term == term)
+        {
             leader_state.read_tracker.on_confirmed(timestamp);
         }
     }
@@ -235,7 +247,9 @@ impl<V: Send + 'static> Driver<V> {
 
     /// Retries each refused `Advance` that readers wait for.
     pub(super) fn retry_read_trackers(&mut self, groups: &[GroupId]) {
-        let is_stuck = |leader_state: &LeaderState| leader_state.read_tracker.before_write().is_some() && !leader_state.waiting.is_empty();
+        let is_stuck = |leader_state: &LeaderState| {
+            leader_state.read_tracker.before_write().is_some() && !leader_state.waiting.is_empty()
+        };
         for &group in groups {
             if self.leader_state(group).is_some_and(|leader_state| is_stuck(leader_state)) {
                 self.propose_advance(group);

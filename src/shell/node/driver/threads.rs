@@ -68,7 +68,9 @@ pub(crate) fn start_applier<S: GraphStore>(
 }
 
 /// Tells the driver that a thread panicked.
-pub(crate) fn panic_reporter(events: &mpsc::UnboundedSender<Event>) -> impl FnOnce(&'static str) + Send + 'static {
+pub(crate) fn panic_reporter(
+    events: &mpsc::UnboundedSender<Event>,
+) -> impl FnOnce(&'static str) + Send + 'static {
     let events = events.clone();
     move |thread| {
         // The driver may have stopped.

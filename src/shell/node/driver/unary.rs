@@ -57,7 +57,8 @@ impl Unary {
             return Some(message);
         }
         let kind = response_kind(&message.body);
-        let wanted = |call: &Call| call.group == group && call.caller == message.to && Some(call.kind) == kind;
+        let wanted =
+            |call: &Call| call.group == group && call.caller == message.to && Some(call.kind) == kind;
         let Some(at) = self.waiting.iter().position(wanted) else { return Some(message) };
         if let Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(index), .. }) = &message.body
             && *index < self.waiting[at].last

@@ -55,7 +55,9 @@ impl Recency {
 
     /// Whether a ReadIndex request is due. If so, it is recorded as sent.
     pub(crate) fn should_refresh(&mut self, now: Instant) -> bool {
-        let due = self.requested_at.is_none_or(|requested_at| now.saturating_duration_since(requested_at) >= REFRESH_INTERVAL);
+        let due = self
+            .requested_at
+            .is_none_or(|requested_at| now.saturating_duration_since(requested_at) >= REFRESH_INTERVAL);
         if due {
             self.requested_at = Some(now);
         }

@@ -45,7 +45,8 @@ impl Peers {
         };
         let tick = (timing.heartbeat / 4).min(timing.gossip).min(timing.detection).clamp(TICK_MIN, TICK_MAX);
         let gossip = Gossip::new(self.0.config.own, timing);
-        let state = self.0.gossip_state.get_or_init(|| Mutex::new(GossipState { gossip, now: Duration::ZERO }));
+        let state =
+            self.0.gossip_state.get_or_init(|| Mutex::new(GossipState { gossip, now: Duration::ZERO }));
         while let Some(links) = self.links() {
             let before = self.sightings();
             let messages = {

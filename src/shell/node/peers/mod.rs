@@ -549,7 +549,8 @@ impl Peers {
         match hello::recognise(hello, self.0.config.cluster_id, members.level, |peer| members.known(peer)) {
             Ok(record) if record.address != hello.address && hello.address.len() <= ADDRESS_BYTES_MAX => {
                 let reported_address = &members.by_peer[&record.peer].reported_address;
-                *reported_address.lock().expect("no holder of this lock panics") = Some(hello.address.clone());
+                *reported_address.lock().expect("no holder of this lock panics") =
+                    Some(hello.address.clone());
                 Ok(())
             }
             Err(refusal) if GoneReason::of_code(refusal.code).is_some() => Err(refusal),
@@ -560,10 +561,9 @@ impl Peers {
     /// Other addresses to try for a member: the one that it reported, and the configured ones that belong to no member.
     fn other_addresses(&self, peer: PeerId) -> Vec<String> {
         let members = self.0.members.read().expect("no holder of this lock panics");
-        let reported_address = members
-            .by_peer
-            .get(&peer)
-            .and_then(|member| member.reported_address.lock().expect("no holder of this lock panics").clone());
+        let reported_address = members.by_peer.get(&peer).and_then(|member| {
+            member.reported_address.lock().expect("no holder of this lock panics").clone()
+        });
         let taken = |address: &str| members.by_peer.values().any(|member| member.record.address == address);
         let listed = self.0.config.listed.iter().filter(|address| !taken(address)).cloned();
         reported_address.into_iter().chain(listed).collect()

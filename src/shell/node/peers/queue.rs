@@ -242,7 +242,9 @@ impl PeerQueue {
         };
         let inserted = match refusal {
             Some(error) => Err((error, responder)),
-            None => state.waiting.insert(Instant::now(), responder).map_err(|back| (ForwardError::Busy, back)),
+            None => {
+                state.waiting.insert(Instant::now(), responder).map_err(|back| (ForwardError::Busy, back))
+            }
         };
         match inserted {
             Ok(id) => {

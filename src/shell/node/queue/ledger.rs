@@ -210,7 +210,12 @@ impl Ledger {
     ///
     /// # Errors
     /// If the queue is full, or the request id was used for another operation.
-    pub(super) fn take(&mut self, write: &Write, lane_key: LaneKey, now: Instant) -> Result<Taken, ClusterError> {
+    pub(super) fn take(
+        &mut self,
+        write: &Write,
+        lane_key: LaneKey,
+        now: Instant,
+    ) -> Result<Taken, ClusterError> {
         let command = queued(write);
         let key = key_of(write);
         if let Some(&number) = self.keys.get(&key) {
@@ -542,7 +547,11 @@ fn refusal(number: u64, error: &ClusterError) -> Record {
 
 fn taken(number: u64, lane_key: LaneKey) -> Record {
     let number_of = |partition: PartitionId| partition.0;
-    Record::Taken { number, partition: lane_key.partition.map(number_of), target: lane_key.target.map(number_of) }
+    Record::Taken {
+        number,
+        partition: lane_key.partition.map(number_of),
+        target: lane_key.target.map(number_of),
+    }
 }
 
 /// A write as the queue stores it.

@@ -39,7 +39,7 @@ use kotoba_storage::wal::{
     WalWriter, WriteError,
 };
 pub use ledger::Pace;
-use ledger::{GROUP, Ledger, Refused, SETTLE_WITHIN, Taken, LaneKey};
+use ledger::{GROUP, LaneKey, Ledger, Refused, SETTLE_WITHIN, Taken};
 use prost::Message as _;
 use tokio::{
     sync::{mpsc, oneshot},

@@ -239,7 +239,11 @@ impl Reads {
     }
 
     /// The partition to try first: the caller's hint, or the one that the CID has if it is a node's.
-    async fn first_partition(&self, cid: &Cid, context: ReadContext<'_>) -> Result<PartitionId, ClusterError> {
+    async fn first_partition(
+        &self,
+        cid: &Cid,
+        context: ReadContext<'_>,
+    ) -> Result<PartitionId, ClusterError> {
         if let Some(known) = context.partition.or_else(|| self.router.locations.get(cid)) {
             return Ok(known);
         }

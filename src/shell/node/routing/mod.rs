@@ -239,7 +239,12 @@ impl Router {
     ) -> Result<LookupResponse, ClusterError> {
         let wanted = cids.len();
         let texts: Vec<String> = cids.iter().map(ToString::to_string).collect();
-        let request = LookupRequest { partition: partition.0, cids: texts, numbers: timestamps, options: Some(options) };
+        let request = LookupRequest {
+            partition: partition.0,
+            cids: texts,
+            numbers: timestamps,
+            options: Some(options),
+        };
         let found = self
             .ask(partition, |address| {
                 let (client, request) = (self.channels.reads(&address), request.clone());

@@ -164,11 +164,8 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         Ok(true)
     }
     /// The transactions whose locks may hide something from a reader.
-    fn holders(
-        &self,
-        partition: PartitionId,
-        scope: ReadScope<'_>,
-    ) -> Result<BTreeSet<Holder>, ClusterError>;
+    fn holders(&self, partition: PartitionId, scope: ReadScope<'_>)
+    -> Result<BTreeSet<Holder>, ClusterError>;
     /// The locks and records that transactions have left in the partition.
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError>;
     /// The partition's clock.

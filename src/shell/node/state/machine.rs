@@ -296,7 +296,9 @@ fn apply_graph<S: GraphStore>(
         }
         done += 1;
         match result {
-            ApplyResult::Operation(outcome, report) => on_outcome(index, AppliedOutcome::Graph(outcome, report)),
+            ApplyResult::Operation(outcome, report) => {
+                on_outcome(index, AppliedOutcome::Graph(outcome, report))
+            }
             ApplyResult::Transaction(answer) => on_outcome(index, AppliedOutcome::Transaction(answer)),
             ApplyResult::Verify(id) => {
                 on_outcome(index, AppliedOutcome::Verify);

@@ -105,7 +105,12 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
         self.with_view(partition, |view| {
             let generation = |&(node, timestamp)| {
-                graph::single::target_life(view, self.group(partition), node, kotoba_txn::Timestamp(timestamp))
+                graph::single::target_life(
+                    view,
+                    self.group(partition),
+                    node,
+                    kotoba_txn::Timestamp(timestamp),
+                )
             };
             targets.iter().map(|target| Ok(generation(target)?.0)).collect()
         })

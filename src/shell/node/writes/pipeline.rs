@@ -332,7 +332,9 @@ impl Pipeline {
                 match self.router.handle.try_send(proposal) {
                     Ok(()) => {}
                     Err(mpsc::error::TrySendError::Full(_)) => self.schedule_retry(token, Attempt::busy()),
-                    Err(mpsc::error::TrySendError::Closed(_)) => self.schedule_retry(token, Attempt::stopping()),
+                    Err(mpsc::error::TrySendError::Closed(_)) => {
+                        self.schedule_retry(token, Attempt::stopping())
+                    }
                 }
             }
             Route::Peer(peer) => {

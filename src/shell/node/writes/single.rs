@@ -78,8 +78,10 @@ impl Router {
                 response
             }
             attempt => {
-                self.in_pipeline(|pipeline| pipeline.take_over(write, (partition, command), deadline, attempt))
-                    .await
+                self.in_pipeline(|pipeline| {
+                    pipeline.take_over(write, (partition, command), deadline, attempt)
+                })
+                .await
             }
         }
     }

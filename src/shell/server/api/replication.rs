@@ -80,7 +80,9 @@ impl ReplicationManager {
         let targets = target_indexes(serving, node, self.shared.tuning.network.request_timeout).await?;
         loop {
             let behind = match self.applied_at(serving, node, &address).await {
-                Ok(status) => targets.iter().find(|(group, index)| applied(&status, *group) < *index).copied(),
+                Ok(status) => {
+                    targets.iter().find(|(group, index)| applied(&status, *group) < *index).copied()
+                }
                 Err(error) if Instant::now() >= until => return Err(error),
                 Err(_) => targets.first().copied(),
             };

@@ -243,7 +243,8 @@ impl Shared {
     async fn watch_members(&self, serving: &Serving) {
         let handle = &serving.router.handle;
         let mut events = handle.shared.events.subscribe();
-        let period = self.membership.heartbeat_interval.min(OBSERVE_INTERVAL_MAX).max(Duration::from_millis(1));
+        let period =
+            self.membership.heartbeat_interval.min(OBSERVE_INTERVAL_MAX).max(Duration::from_millis(1));
         let mut tick = interval(period);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut epoch = 0;

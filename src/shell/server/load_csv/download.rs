@@ -103,7 +103,8 @@ impl Downloader {
     ) -> Result<(), String> {
         let timed_out = |_| format!("the server was silent for {} s", READ_TIMEOUT.as_secs());
         for _ in 0..=REDIRECTS_MAX {
-            let (response, _connection) = timeout(READ_TIMEOUT, self.get(&target)).await.map_err(timed_out)??;
+            let (response, _connection) =
+                timeout(READ_TIMEOUT, self.get(&target)).await.map_err(timed_out)??;
             let (status, location) = (response.status(), response.headers().get(LOCATION));
             if let Some(location) = location.filter(|_| status.is_redirection()) {
                 let location = target.resolve(&String::from_utf8_lossy(location.as_bytes()));

@@ -40,8 +40,12 @@ impl Services {
         &self,
         request: v1::VoteRequest,
     ) -> Result<v1::VoteResponse, ClusterError> {
-        let endpoints =
-            self.endpoints(request.group, &request.candidate_id, (request.from, request.to), &request.cluster_id)?;
+        let endpoints = self.endpoints(
+            request.group,
+            &request.candidate_id,
+            (request.from, request.to),
+            &request.cluster_id,
+        )?;
         let campaign = Term(request.term);
         let (ballot, term) = if request.pre_vote {
             (VoteKind::PreVote, Term(request.term.saturating_sub(1)))
@@ -69,8 +73,12 @@ impl Services {
         &self,
         request: v1::AppendEntriesRequest,
     ) -> Result<v1::AppendEntriesResponse, ClusterError> {
-        let endpoints =
-            self.endpoints(request.group, &request.leader_id, (request.from, request.to), &request.cluster_id)?;
+        let endpoints = self.endpoints(
+            request.group,
+            &request.leader_id,
+            (request.from, request.to),
+            &request.cluster_id,
+        )?;
         let term = Term(request.term);
         let (append, payloads) = append_of(request)?;
         let answer = self.step_core(endpoints, term, Body::Append(append), payloads).await?;
@@ -87,8 +95,10 @@ impl Services {
                 Ok(v1::AppendEntriesResponse { term: message.term.0, success: false, match_index: 0 })
             }
             None => {
-                let what =
-                    format!("replica {} of group {} did not answer the append", endpoints.to.0, endpoints.group.0);
+                let what = format!(
+                    "replica {} of group {} did not answer the append",
+                    endpoints.to.0, endpoints.group.0
+                );
                 Err(ClusterError::new(ErrorCode::UnknownOutcome, what))
             }
         }
@@ -135,7 +145,13 @@ impl Services {
         Ok(self.serving()?.router.routing.term(group))
     }
 
-    fn endpoints(&self, group: u32, node: &str, ids: (u64, u64), cluster: &str) -> Result<Endpoints, ClusterError> {
+    fn endpoints(
+        &self,
+        group: u32,
+        node: &str,
+        ids: (u64, u64),
+        cluster: &str,
+    ) -> Result<Endpoints, ClusterError> {
         let handle = &self.serving()?.router.handle;
         let meta = handle.meta();
         if !cluster.is_empty() && ClusterId::from_hex(cluster) != Some(meta.cluster_id) {
@@ -344,7 +360,10 @@ mod tests {
         };
         let endpoints = resolve(&meta, GroupId::META, "b", (0, 0), own).expect("both are members");
         assert_ne!(endpoints.from, endpoints.to);
-        assert_eq!(resolve(&meta, GroupId::META, "b", (endpoints.from.0, endpoints.to.0), own), Ok(endpoints));
+        assert_eq!(
+            resolve(&meta, GroupId::META, "b", (endpoints.from.0, endpoints.to.0), own),
+            Ok(endpoints)
+        );
         assert!(resolve(&meta, GroupId::META, "b", (99, 0), own).is_err());
         assert!(resolve(&meta, GroupId::META, "c", (0, 0), own).is_err());
         assert!(resolve(&meta, GroupId(9), "b", (0, 0), own).is_err());

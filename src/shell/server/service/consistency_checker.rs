@@ -73,7 +73,10 @@ impl ConsistencyChecker {
             sleep(pause.max(PAUSE_MIN)).await;
             self.compared.retain(|partition, _| led_partitions.binary_search(partition).is_ok());
             self.disputed.retain(|partition| led_partitions.binary_search(partition).is_ok());
-            let next = led_partitions.iter().find(|partition| Some(**partition) > last).or_else(|| led_partitions.first());
+            let next = led_partitions
+                .iter()
+                .find(|partition| Some(**partition) > last)
+                .or_else(|| led_partitions.first());
             if let Some(&partition) = next
                 && let Err(error) = self.compare(partition).await
             {

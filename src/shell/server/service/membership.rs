@@ -282,7 +282,8 @@ impl AddressAnnouncer {
             let zone = meta.zones.get(self.services.node_id());
             let known = member.map(|member| (member.address.clone(), zone.cloned().unwrap_or_default()));
             let actual = Some((self.services.address(), self.request.zone()));
-            if known.as_ref().map(|(address, zone)| (address.as_str(), zone.as_str())) != actual && known != reported
+            if known.as_ref().map(|(address, zone)| (address.as_str(), zone.as_str())) != actual
+                && known != reported
             {
                 match self.services.do_join(self.request.clone(), Hop::First).await {
                     // This node will apply the change shortly.

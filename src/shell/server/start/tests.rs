@@ -72,7 +72,9 @@ async fn is_not_live_after(inject: impl FnOnce(&NodeHandle) -> Command) {
     timeout(time_limit, until_probes(node.address, "200", ServingStatus::Serving)).await.expect("ready");
     let handle = &node.services.serving().unwrap().router.handle;
     handle.send(inject(handle)).await.unwrap();
-    timeout(time_limit, until_probes(node.address, "503", ServingStatus::NotServing)).await.expect("not live");
+    timeout(time_limit, until_probes(node.address, "503", ServingStatus::NotServing))
+        .await
+        .expect("not live");
     node.stop().await.unwrap();
 }
 

@@ -145,7 +145,9 @@ fn a_target_reports_its_generation_at_an_edges_timestamp() {
     let mut partition = Partition::current();
     let node = partition.bench.ok(create_node("a")).cid;
     let lives = |partition: &Partition| {
-        [0, 4, 5].map(|timestamp| target_life(&partition.bench.store, GROUP, node, Timestamp(timestamp)).unwrap().0)
+        [0, 4, 5].map(|timestamp| {
+            target_life(&partition.bench.store, GROUP, node, Timestamp(timestamp)).unwrap().0
+        })
     };
     assert_eq!(lives(&partition), [1; 3]);
     let end = VersionBlock {

@@ -16,7 +16,7 @@ use crate::{
     gds::{Name, catalog::SourceKind, job::Stopwatch, named_graph::NamedGraph, resolver},
     plan::Operator,
     procedures::{
-        handler::{CallResult, Call, rows},
+        handler::{Call, CallResult, rows},
         options::Options,
         values::{failed, items_of, map},
     },

@@ -26,7 +26,7 @@ use crate::{
     executor::DynContext,
     plan::Operator,
     procedures::{
-        handler::{CallResult, Call, Fields},
+        handler::{Call, CallResult, Fields},
         options::Options,
         values::{count, failed, text},
     },

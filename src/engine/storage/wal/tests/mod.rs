@@ -8,10 +8,10 @@ mod end;
 mod golden;
 mod group_log;
 mod index;
-mod repair;
 mod model;
 #[cfg(feature = "node")]
 mod os;
+mod repair;
 mod segments;
 
 use alloc::{vec, vec::Vec};

@@ -33,7 +33,8 @@ fn await_completions(received: &Receiver<WalEvent<u64>>, count: usize) -> Vec<Co
     let mut completions = Vec::new();
     let mut tags = 0;
     while tags < count {
-        if let WalEvent::Completed(completion) = received.recv_timeout(WAIT_TIMEOUT).expect("the request completes")
+        if let WalEvent::Completed(completion) =
+            received.recv_timeout(WAIT_TIMEOUT).expect("the request completes")
         {
             tags += completion.tags.len();
             completions.push(completion);
@@ -104,7 +105,9 @@ fn reading_a_recycled_segment_reports_it_gone() {
     assert_eq!(reader.read(&plan).map(|entries| entries.len()), Ok(8));
     for first in (10..9000).step_by(30) {
         let purge = Some(meta(first + 29, 1));
-        writer.write(&[GroupWrite { purge, ..append(1, first..=first + 29, 1) }]).expect("the disk is healthy");
+        writer
+            .write(&[GroupWrite { purge, ..append(1, first..=first + 29, 1) }])
+            .expect("the disk is healthy");
     }
     assert_eq!(reader.read(&plan), Err(ReadError::Gone));
 }

@@ -130,11 +130,7 @@ fn old_segments_are_recycled() {
         let mut disk = disk;
         disk.set_capacity(None);
         let (again, recovery) = open(disk);
-        assert_eq!(
-            (&recovery.damage[..], recovery.torn),
-            (&[][..], None),
-            "stale bytes are ignored"
-        );
+        assert_eq!((&recovery.damage[..], recovery.torn), (&[][..], None), "stale bytes are ignored");
         check_equal(again.disk(), &recovery, &model);
     }
 }

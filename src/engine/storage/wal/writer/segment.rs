@@ -29,12 +29,10 @@ impl<D: Disk> WalWriter<D> {
     pub(super) fn roll(&mut self, room: u64) -> Result<(), WriteError> {
         let Mark { sequence, end } = self.segment.last_mark;
         let previous = SegmentEnd { segment: self.segment.number, offset: end, sequence };
-        self.begin_segment(self.segment.number.next(), Some(previous), room).map_err(
-            |error| match error {
-                RotationError::Full => WriteError::Full,
-                RotationError::Failed(fault, _) => self.poison(fault),
-            },
-        )
+        self.begin_segment(self.segment.number.next(), Some(previous), room).map_err(|error| match error {
+            RotationError::Full => WriteError::Full,
+            RotationError::Failed(fault, _) => self.poison(fault),
+        })
     }
 
     /// Creates a segment. Its header and checkpoint are flushed before the file is renamed, so every named segment has them.

@@ -163,8 +163,9 @@ impl Graph<'_> {
             let Some(text) = text else { continue };
             let is_blank = text.trim().is_empty();
             let key_attribute = |name| self.keys.get(id).and_then(|key| key.attribute(name));
-            let holds =
-                key_attribute("attr.list").map(|_| Type::Json(None)).or_else(|| Type::named(key_attribute("attr.type")?));
+            let holds = key_attribute("attr.list")
+                .map(|_| Type::Json(None))
+                .or_else(|| Type::named(key_attribute("attr.type")?));
             match (key_attribute("attr.name").unwrap_or(id), is_node) {
                 ("labels" | "labelV", true) => listed.extend(labels(text)),
                 ("labels", false) if text.starts_with(':') => listed.extend(labels(text)),
@@ -179,7 +180,8 @@ impl Graph<'_> {
                 }
                 (name, _) if is_blank => {
                     // A named key without a type holds strings. For other types a blank means no value.
-                    let is_string = holds.map_or(key_attribute("attr.name").is_some(), |holds| holds == Type::Text);
+                    let is_string =
+                        holds.map_or(key_attribute("attr.name").is_some(), |holds| holds == Type::Text);
                     blanks.extend(is_string.then_some((name, text)));
                 }
                 (name, _) => {

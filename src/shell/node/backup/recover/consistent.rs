@@ -15,7 +15,7 @@ use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
-use super::{Plan, PlannedPartition, Source, Survivor, Survivors, ScratchStore, save};
+use super::{Plan, PlannedPartition, ScratchStore, Source, Survivor, Survivors, save};
 use crate::backup::{MANIFEST, Manifest, Unfinished, file_name, manifest::renew_constraints};
 
 /// What the directories hold and the new cluster will not.

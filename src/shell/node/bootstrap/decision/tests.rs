@@ -304,10 +304,14 @@ fn a_directory_of_another_cluster_than_the_peers_is_refused() {
     assert_eq!(refusal(resumes(&answers(silent(), stranger()))), ErrorCode::DataDirOfOtherCluster);
     assert_eq!(refusal(resumes(&answers(said(b()), stranger()))), ErrorCode::DataDirOfOtherCluster);
     // A node that reaches its own cluster only warns about foreign peers.
-    let Resumption::Continue(warnings) = resumes(&answers(said(in_cluster(b(), &whole())), stranger())) else {
+    let Resumption::Continue(warnings) = resumes(&answers(said(in_cluster(b(), &whole())), stranger()))
+    else {
         panic!("goes on");
     };
-    assert_eq!(warnings.iter().map(|warning| warning.code).collect::<Vec<_>>(), [ErrorCode::PeerOfOtherCluster]);
+    assert_eq!(
+        warnings.iter().map(|warning| warning.code).collect::<Vec<_>>(),
+        [ErrorCode::PeerOfOtherCluster]
+    );
     // A foreign node at a former member's address is ignored, unless the operator lists it as a peer.
     let elsewhere = BTreeMap::from([("127.0.0.1:9".to_owned(), stranger())]);
     assert_eq!(resumes(&elsewhere), Resumption::Continue(Vec::new()));

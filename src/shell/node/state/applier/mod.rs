@@ -127,7 +127,11 @@ pub(crate) enum ApplyEvent {
     /// The applier is blocked on a full disk (`true`), or has resumed (`false`).
     Full(bool),
     /// The group's state machine failed: it applies nothing more.
-    Failed { group: GroupId, code: ErrorCode, problem: String },
+    Failed {
+        group: GroupId,
+        code: ErrorCode,
+        problem: String,
+    },
 }
 
 /// The state machines of a node.

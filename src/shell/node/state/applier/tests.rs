@@ -37,7 +37,10 @@ fn applier<S: GraphStore>(
         move |full| on_event(ApplyEvent::Full(full)),
     );
     let (living, map_file) = (SharedLiveNodes::new(1 << 20), MapFile::new("unused".as_ref()));
-    (Applier::new(store, living, map_file, Arc::default(), shared(&["a"]), guard, Box::new(report)), disk_space)
+    (
+        Applier::new(store, living, map_file, Arc::default(), shared(&["a"]), guard, Box::new(report)),
+        disk_space,
+    )
 }
 
 #[tokio::test]

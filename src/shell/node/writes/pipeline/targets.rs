@@ -110,7 +110,8 @@ impl Pipeline {
                     command,
                     known.unwrap_or_default().stride_start(),
                 ));
-                in_flight.target = Some(Box::new(Target { node, partition, generation, known, written: None }));
+                in_flight.target =
+                    Some(Box::new(Target { node, partition, generation, known, written: None }));
                 self.attempt(token);
             } else if let Some(target) = &mut in_flight.target
                 && let Some(written) = target.written.take()

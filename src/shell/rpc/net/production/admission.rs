@@ -25,7 +25,7 @@ use tokio::{
 use tonic::{codegen::http, transport::server::Connected};
 
 use super::{
-    idle_timer::{PeerKind, IdleTimer},
+    idle_timer::{IdleTimer, PeerKind},
     socket::{Accepted, Socket},
 };
 use crate::net::{
@@ -99,7 +99,16 @@ impl Admission {
         let slots = Arc::new(Semaphore::new(slots_max));
         let (pending, last_warning) = (Mutex::default(), Mutex::default());
         let below_crowd = Arc::new(Semaphore::new(CROWD_THRESHOLD));
-        Self(Arc::new(Inner { slots, below_crowd, slots_max, pending_max, pending, refused, open, last_warning }))
+        Self(Arc::new(Inner {
+            slots,
+            below_crowd,
+            slots_max,
+            pending_max,
+            pending,
+            refused,
+            open,
+            last_warning,
+        }))
     }
 
     /// Accepts connections, and retries after a pause if `accept` fails.
@@ -137,8 +146,12 @@ impl Admission {
 
     fn admit(&self, stream: Accepted, from: SocketAddr, idle_timer: IdleTimer) -> Connection {
         self.0.open.inc();
-        let info =
-            ConnectionInfo { address: from, admission: self.clone(), slot: Arc::default(), peer: Arc::default() };
+        let info = ConnectionInfo {
+            address: from,
+            admission: self.clone(),
+            slot: Arc::default(),
+            peer: Arc::default(),
+        };
         let evict = if info.try_acquire_slot() { None } else { Some(self.add_pending(&info)) };
         let below_crowd_permit = Arc::clone(&self.0.below_crowd).try_acquire_owned().ok();
         Connection { stream, idle_timer, below_crowd_permit, info, evict }
@@ -204,8 +217,7 @@ pub fn connection_state<T: Default + Send + Sync + 'static>(request: &http::Exte
 /// Records whether the connection's first request came from a member or a client.
 pub(super) fn record_peer_kind<B>(request: http::Request<B>) -> http::Request<B> {
     if let Some(info) = request.extensions().get::<ConnectionInfo>() {
-        info
-            .peer
+        info.peer
             .peer_kind
             .get_or_init(|| if is_from_member(&request) { PeerKind::Member } else { PeerKind::Client });
     }
@@ -214,7 +226,9 @@ pub(super) fn record_peer_kind<B>(request: http::Request<B>) -> http::Request<B>
 
 /// The user that the client certificate of a gRPC call names.
 pub fn certified_user(call: &http::request::Parts) -> Option<&str> {
-    let ClientIdentity::User(user) = call.extensions.get::<ConnectionInfo>()?.peer.identity.get()? else { return None };
+    let ClientIdentity::User(user) = call.extensions.get::<ConnectionInfo>()?.peer.identity.get()? else {
+        return None;
+    };
     // A browser also presents its certificate for cross-site requests, but those cannot have this content type.
     call.headers.get(http::header::CONTENT_TYPE)?.as_bytes().starts_with(b"application/grpc").then_some(user)
 }

@@ -114,6 +114,8 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = self.clone().connect(uri);
-        Box::pin(async move { connecting.await.map(CoalescingWriter::new).map(TokioIo::new).map_err(ConnectError) })
+        Box::pin(async move {
+            connecting.await.map(CoalescingWriter::new).map(TokioIo::new).map_err(ConnectError)
+        })
     }
 }

@@ -49,8 +49,13 @@ impl IdleTimer {
             if self.idle_checks >= IDLE_CHECKS_MAX {
                 return true;
             }
-            let is_client = peer_kind.map_or(self.preface == Some(b""), |peer_kind| peer_kind == PeerKind::Client);
-            self.timer.set(sleep(self.round.saturating_mul(if is_client { CLIENT_ROUNDS_PER_CHECK } else { 1 })));
+            let is_client =
+                peer_kind.map_or(self.preface == Some(b""), |peer_kind| peer_kind == PeerKind::Client);
+            self.timer.set(sleep(self.round.saturating_mul(if is_client {
+                CLIENT_ROUNDS_PER_CHECK
+            } else {
+                1
+            })));
         }
         false
     }

@@ -1,8 +1,8 @@
 //! The production transport: real sockets and tonic's server.
 
 mod admission;
-mod dial;
 mod coalescing;
+mod dial;
 mod idle_timer;
 mod socket;
 
@@ -36,8 +36,8 @@ use self::{
 use crate::{
     net::{
         serve::{
-            BUSY_PATH, CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, filter_request,
-            add_error_code,
+            BUSY_PATH, CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, add_error_code,
+            filter_request,
         },
         tls::{Tls, error_chain},
     },
@@ -84,7 +84,8 @@ pub(crate) async fn serve(
     };
     let routes: Routes =
         routes.into_axum_router().route_service(BUSY_PATH, service_fn(async |_| busy())).into();
-    let crowd_timing = (interval.saturating_mul(CROWD_INTERVAL_FACTOR), timeout.saturating_mul(CROWD_TIMEOUT_FACTOR));
+    let crowd_timing =
+        (interval.saturating_mul(CROWD_INTERVAL_FACTOR), timeout.saturating_mul(CROWD_TIMEOUT_FACTOR));
     let served = tokio::try_join!(
         accepting,
         serve_connections(few, routes.clone(), (interval, timeout)),

@@ -84,7 +84,9 @@ pub(crate) fn client_identity(certificate: &[u8]) -> Option<ClientIdentity> {
     };
     // Certificates from other tools may have several units.
     attributes(UNIT).find_map(|unit| match unit.as_str() {
-        USERS_UNIT => Some(attributes(COMMON_NAME).next().map_or(ClientIdentity::Client, ClientIdentity::User)),
+        USERS_UNIT => {
+            Some(attributes(COMMON_NAME).next().map_or(ClientIdentity::Client, ClientIdentity::User))
+        }
         CLIENTS_UNIT => Some(ClientIdentity::Client),
         _ => None,
     })
@@ -110,7 +112,10 @@ mod tests {
         let key = rcgen::KeyPair::generate().unwrap();
         assert!(client_identity(params.self_signed(&key).unwrap().der()).is_none());
         params.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, CLIENTS_UNIT);
-        assert!(matches!(client_identity(params.self_signed(&key).unwrap().der()), Some(ClientIdentity::Client)));
+        assert!(matches!(
+            client_identity(params.self_signed(&key).unwrap().der()),
+            Some(ClientIdentity::Client)
+        ));
     }
 
     #[test]

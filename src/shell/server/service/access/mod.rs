@@ -157,7 +157,11 @@ impl Services {
     }
 
     /// Like `while_permitted`, but also ends the stream when its layout is retired.
-    pub(super) fn while_current<T: Send + 'static>(&self, permit: Permit, responses: ResponseStream<T>) -> ResponseStream<T> {
+    pub(super) fn while_current<T: Send + 'static>(
+        &self,
+        permit: Permit,
+        responses: ResponseStream<T>,
+    ) -> ResponseStream<T> {
         self.supervise(permit, true, responses)
     }
 

@@ -243,7 +243,10 @@ impl ConnectionTask {
     }
 
     /// Serves the client while the connection's own task computes.
-    async fn serve_while_detached(mut self: Box<Self>, mut recalled: oneshot::Receiver<()>) -> io::Result<Box<Self>> {
+    async fn serve_while_detached(
+        mut self: Box<Self>,
+        mut recalled: oneshot::Receiver<()>,
+    ) -> io::Result<Box<Self>> {
         let mut buffer = vec![0; INPUT_BYTES];
         let mut ticks = interval_at(Instant::now() + TICK, TICK);
         loop {
@@ -317,7 +320,8 @@ impl ConnectionTask {
         loop {
             let request = if self.work.is_none() && self.connection.waiting_bytes() > LARGE_ENCODED_BYTES {
                 let _guard =
-                    with_keep_alives(&mut self.socket, Arc::clone(&self.context.decoding).lock_owned()).await?;
+                    with_keep_alives(&mut self.socket, Arc::clone(&self.context.decoding).lock_owned())
+                        .await?;
                 self.offload(Connection::poll_request).await?
             } else {
                 self.connection.poll_request()

@@ -122,7 +122,9 @@ impl Requests {
         }
         let done = self.dispatch(login, routing, url, request).await;
         match done {
-            Ok(Done::Open { .. } | Done::Rows(_, Rest::Requested(_) | Rest::Pending)) => self.recorder.pause(),
+            Ok(Done::Open { .. } | Done::Rows(_, Rest::Requested(_) | Rest::Pending)) => {
+                self.recorder.pause()
+            }
             _ => self.recorder.end(&done),
         }
         done
@@ -205,7 +207,9 @@ impl Requests {
             None => self.session.run(result.0, &statement, parameters).await,
             Some(options) => {
                 let begin_options = self.begin_options(serving, login, routing, url, &options).await?;
-                self.session.run_alone(begin_options, options.metadata, result.0, &statement, parameters).await
+                self.session
+                    .run_alone(begin_options, options.metadata, result.0, &statement, parameters)
+                    .await
             }
         };
         self.recorder.follow(&self.session);
@@ -224,7 +228,8 @@ impl Requests {
         Fetch { result, rows_max }: Fetch,
         continuation: fn(Fetch) -> Request,
     ) -> Result<(Batch, Rest), Error> {
-        let wanted = rows_max.map_or(BATCH_ROWS, |most| usize::try_from(most).unwrap_or(BATCH_ROWS).min(BATCH_ROWS));
+        let wanted =
+            rows_max.map_or(BATCH_ROWS, |most| usize::try_from(most).unwrap_or(BATCH_ROWS).min(BATCH_ROWS));
         let (batch, summary) = self.session.next(result.0, wanted).await?;
         let rest = match (summary, rows_max.map(|most| most.saturating_sub(batch.rows.len() as u64))) {
             (Some(summary), _) => self.end(serving, summary),
@@ -280,8 +285,7 @@ impl Requests {
         }
         routes::admit(&self.context.services, serving, routing, chosen.level).map_err(failure)?;
         let as_of = ["kotoba.as_of", "asOf"].iter().find_map(|key| options.metadata.get(*key));
-        let as_of =
-            as_of.filter(|point| **point != Value::Null).map(|point| manager.point_in_time(point));
+        let as_of = as_of.filter(|point| **point != Value::Null).map(|point| manager.point_in_time(point));
         Ok(BeginOptions {
             as_of: as_of.transpose().map_err(failure)?,
             timeout: options.timeout,
@@ -304,7 +308,11 @@ impl Requests {
     }
 }
 
-async fn log_on(context: &ConnectionContext, serving: &Serving, credentials: Credentials) -> Result<Login, Error> {
+async fn log_on(
+    context: &ConnectionContext,
+    serving: &Serving,
+    credentials: Credentials,
+) -> Result<Login, Error> {
     let credentials = match credentials {
         Credentials::None => None,
         Credentials::Basic { user, password } => Some(credentials::Credentials::new(&*user, &*password)),

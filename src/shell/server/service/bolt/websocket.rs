@@ -30,7 +30,10 @@ use super::listen::ConnectionContext;
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the Bolt bytes of a connection, whether it begins with an HTTP request or not.
-pub(super) async fn accept_if_upgrade(socket: Box<dyn Socket>, context: &ConnectionContext) -> io::Result<Box<dyn Socket>> {
+pub(super) async fn accept_if_upgrade(
+    socket: Box<dyn Socket>,
+    context: &ConnectionContext,
+) -> io::Result<Box<dyn Socket>> {
     // Later reads are larger than this buffer, and bypass it.
     let mut socket = BufReader::with_capacity(1, socket);
     if socket.fill_buf().await? != b"G" {

@@ -36,7 +36,8 @@ use tonic::{Request, Status, Streaming};
 
 pub(super) use self::route::TransactionRoutes;
 use super::{
-    ResponseStream, Services, access::Permit, fairness::with_yielding, recorder::StatementRecorder, timing::Stopwatch,
+    ResponseStream, Services, access::Permit, fairness::with_yielding, recorder::StatementRecorder,
+    timing::Stopwatch,
 };
 
 /// The responses that one stream may buffer. While the buffer is full, no more rows are read.
@@ -59,7 +60,10 @@ enum Command {
 }
 
 impl Services {
-    fn do_transact(&self, request: Request<Streaming<Bytes>>) -> Result<ResponseStream<Encoded>, ClusterError> {
+    fn do_transact(
+        &self,
+        request: Request<Streaming<Bytes>>,
+    ) -> Result<ResponseStream<Encoded>, ClusterError> {
         let (serving, permit) = (self.serving()?, Permit::of(&request));
         serving.transactions.drain.admit()?;
         let options = read_level::read_options(request.metadata())?;
