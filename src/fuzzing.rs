@@ -9,8 +9,8 @@ use kotoba_consensus::{
 };
 #[cfg(feature = "node")]
 pub use kotoba_coordinator::fuzzing::{
-    DecodedMessage, decode_call, decode_errand, decode_fragment_rows, decode_listings, decode_read_response,
-    decode_terminations, decode_values, encode_values, recode_read_requests,
+    DecodedMessage, decode_call, decode_fragment_rows, decode_listings, decode_read_response,
+    decode_remote_request, decode_terminations, decode_values, encode_values, recode_read_requests,
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::wire::consensus::{self as wire, GroupMembers, InboundPayload, WireEntry};

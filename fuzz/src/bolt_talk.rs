@@ -42,7 +42,7 @@ const FAILURE: u8 = 0x7F;
 /// Bounds that short inputs reach.
 const NARROW: Limits = Limits {
     message_bytes_max: 200,
-    stranger_bytes_max: 500,
+    unauthenticated_bytes_max: 500,
     value_bytes_max: 2_000,
     depth_max: 4,
     results_max: 2,

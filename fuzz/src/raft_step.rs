@@ -16,9 +16,9 @@ use std::hash::{Hash, Hasher};
 use kotoba_db_cluster::{
     limits::{APPEND_ENTRIES_MAX, READS_WAITING_MAX},
     raft::{
-        BootEpoch, Configuration, ConfigurationChange, Index, Input, Instant, LeaseKind, LeaseTerms, Limits,
-        Now, Output, PayloadId, Position, Promise, ReadId, ReadMode, ReplicaId, RoleKind, SnapshotDescriptor,
-        SnapshotId, WriteFault, WriteToken,
+        BootEpoch, Configuration, ConfigurationChange, Index, Input, Instant, LeaseKind, LeaseSettings,
+        Limits, Now, Output, PayloadId, Position, Promise, ReadId, ReadMode, ReplicaId, RoleKind,
+        SnapshotDescriptor, SnapshotId, WriteFault, WriteToken,
     },
 };
 
@@ -136,7 +136,7 @@ impl Victim {
         }
         let kind = if seed % 3 == 2 { LeaseKind::Log } else { LeaseKind::Promises };
         shell.timing.lease =
-            Promise::from_millis(300).map(|promise| LeaseTerms { promise, drift_ppm: 1_000, kind });
+            Promise::from_millis(300).map(|promise| LeaseSettings { promise, drift_ppm: 1_000, kind });
         let mut victim = Self {
             promises: Promises::of(&shell),
             shell,

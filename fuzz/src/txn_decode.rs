@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use kotoba_db_cluster::{
     fuzzing::{
-        DecodedMessage, decode_call, decode_errand, decode_fragment_rows, decode_listings,
-        decode_read_response, decode_terminations, decode_values, encode_values, recode_read_requests,
+        DecodedMessage, decode_call, decode_fragment_rows, decode_listings, decode_read_response,
+        decode_remote_request, decode_terminations, decode_values, encode_values, recode_read_requests,
     },
     graph::{
         mvcc::ReadRequest,
-        transaction::{answer_bytes, parse_answer},
+        transaction::{encode_answer, parse_answer},
     },
     query::{Context, Fragment, Map, Node, NodeId, Pool, Value},
 };
@@ -90,7 +90,7 @@ pub fn run(bytes: &[u8]) -> Situations {
         Kind::Values => message(decode_values, rest, &mut situations),
         Kind::ReadRequests => read_requests(rest, &mut situations),
         Kind::ReadResponse => message(decode_read_response, rest, &mut situations),
-        Kind::Errand => message(decode_errand, rest, &mut situations),
+        Kind::Errand => message(decode_remote_request, rest, &mut situations),
         Kind::FragmentRows => message(decode_fragment_rows, rest, &mut situations),
         Kind::Call => message(decode_call, rest, &mut situations),
         Kind::Listings => message(decode_listings, rest, &mut situations),
@@ -102,7 +102,7 @@ pub fn run(bytes: &[u8]) -> Situations {
         }
         Kind::EntryResponse => {
             if let Some(response) = parse_answer(rest) {
-                assert_eq!(parse_answer(&answer_bytes(&response)), Some(response));
+                assert_eq!(parse_answer(&encode_answer(&response)), Some(response));
                 situations.reach("an entry's response");
             }
         }

@@ -7,7 +7,7 @@ mod trouble;
 
 use std::{fmt, str::FromStr, time::Duration};
 
-use kotoba_db_cluster::raft::{LeaseKind, LeaseTerms, Limits, Promise};
+use kotoba_db_cluster::raft::{LeaseKind, LeaseSettings, Limits, Promise};
 use serde::{Deserialize, Serialize};
 
 use trouble::Trouble;
@@ -171,7 +171,7 @@ pub struct ClockFaults {
     /// Whether those bounds may be badly wrong. It is never drawn: see [`Clocks`].
     pub false_wall: bool,
     /// The assumptions of leases. They cover the actual clock faults unless [`Clocks`] says otherwise. No lease survives a clock jump.
-    pub lease: Option<LeaseTerms>,
+    pub lease: Option<LeaseSettings>,
 }
 
 /// Operator actions, as weights and chances.
@@ -292,7 +292,7 @@ impl Profile {
             Clocks::Sound => {}
             Clocks::Drifting => {
                 self.clock.drift_ppm = 333_000;
-                self.clock.lease = self.clock.lease.map(|terms| LeaseTerms { drift_ppm: 0, ..terms });
+                self.clock.lease = self.clock.lease.map(|terms| LeaseSettings { drift_ppm: 0, ..terms });
             }
             Clocks::FalseWall => {
                 // Only log-based leases read wall clocks, and only on a leader that may not commit yet. So leaders are deposed in quick
@@ -308,7 +308,7 @@ impl Profile {
                 let election = u32::try_from(self.election.as_millis()).expect("short");
                 let promise = Promise::from_millis(election / 3).expect("short");
                 let drift_ppm = self.clock.drift_ppm;
-                let lease = Some(LeaseTerms { promise, drift_ppm, kind: LeaseKind::Log });
+                let lease = Some(LeaseSettings { promise, drift_ppm, kind: LeaseKind::Log });
                 self.clock = ClockFaults { drift_ppm, jumps: 0, wall: true, false_wall: true, lease };
             }
         }
@@ -442,7 +442,7 @@ impl Profile {
             let promise =
                 Promise::from_millis(promise).expect("time-outs are shorter than the longest promise");
             let kind = if by_log { LeaseKind::Log } else { LeaseKind::Promises };
-            self.clock.lease = Some(LeaseTerms { promise, drift_ppm: self.clock.drift_ppm, kind });
+            self.clock.lease = Some(LeaseSettings { promise, drift_ppm: self.clock.drift_ppm, kind });
             self.clock.wall |= by_log && pick(&[0, 1, 1]) == 1;
         }
     }

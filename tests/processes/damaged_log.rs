@@ -446,6 +446,6 @@ fn remove_newest_segment(wal: &Path) {
 /// Removes everything that a stopped node's store holds of a partition.
 fn remove_state(directory: &Path, partition: u32) {
     let store = TablesStore::open(directory, &TablesOptions::default()).expect("a store of ours");
-    store.end_group(GroupId(partition + 1)).expect("a store of ours");
+    store.drop_group(GroupId(partition + 1)).expect("a store of ours");
     store.persist().expect("a store of ours");
 }

@@ -31,7 +31,7 @@ use std::{
 
 use kotoba_db_cluster::raft::{
     AppendOutcome, Body, BootEpoch, CampaignReason, Configuration, ConfigurationChange, Delegate,
-    EntrySource, HardState, Index, Input, Instant, LeaseKind, LeaseTerms, Message, Now, Output, PayloadId,
+    EntrySource, HardState, Index, Input, Instant, LeaseKind, LeaseSettings, Message, Now, Output, PayloadId,
     Position, Promise, ReadId, ReadIndexId, ReadMode, ReplicaId, RoleKind, SnapshotChunk, SnapshotId, Term,
     VoteKind, WallInterval, WriteFault, WritePlan, WriteToken,
 };
@@ -246,7 +246,7 @@ impl Script {
             if command.ids("low").contains(&id) {
                 shell.timing.election_delay = shell.timing.election;
             }
-            shell.timing.lease = promise.map(|promise| LeaseTerms { promise, drift_ppm, kind });
+            shell.timing.lease = promise.map(|promise| LeaseSettings { promise, drift_ppm, kind });
             self.shells.insert(id, shell);
             self.restart(id);
         }

@@ -6,7 +6,7 @@ use kotoba_db_cluster::{
         Cid, Value,
         read::{
             Detail, EdgeEnds, EdgeRef, Entity, Page, PageOf, block, by_property, contains, edges_by_label,
-            entity, history, in_edges, living, living_generation, out_edges,
+            entity, history, in_edges, live_generation_of, living, out_edges,
         },
     },
     storage::graph_store::{MemoryStore, StoreError},
@@ -23,7 +23,7 @@ pub(super) fn check(choices: &mut Choices<'_>, store: &MemoryStore, twin: &Twin,
     for (&cid, expected) in &twin.entities {
         assert_eq!(entity(store, GROUP, cid).expect(ok), Some(entity_of(twin, cid, expected)));
         assert_eq!(history(store, GROUP, cid).expect(ok).as_ref(), Some(&expected.versions));
-        assert_eq!(living_generation(store, GROUP, cid).expect(ok), twin.living_generation(cid));
+        assert_eq!(live_generation_of(store, GROUP, cid).expect(ok), twin.live_generation_of(cid));
         for version in &expected.versions {
             assert!(contains(store, GROUP, version.version).expect(ok));
             let bytes = block(store, GROUP, version.version).expect(ok).expect("a version has a block");

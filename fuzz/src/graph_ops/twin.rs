@@ -131,7 +131,7 @@ impl Twin {
                 };
                 if self.checks_targets
                     && self.entities.get(&target).is_some_and(was_deleted)
-                    && self.living_generation(target) != Some(target_generation)
+                    && self.live_generation_of(target) != Some(target_generation)
                 {
                     return Err(GraphError::EndpointDeleted { cid: target });
                 }
@@ -189,17 +189,17 @@ impl Twin {
     }
 
     pub(super) fn source_lives(&self, ends: &EdgeEnds) -> bool {
-        self.living_generation(ends.source) == Some(ends.source_generation)
+        self.live_generation_of(ends.source) == Some(ends.source_generation)
     }
 
-    pub(super) fn living_generation(&self, node: Cid) -> Option<Generation> {
+    pub(super) fn live_generation_of(&self, node: Cid) -> Option<Generation> {
         let node = self.entities.get(&node).filter(|entity| entity.kind() == Kind::Node)?.current();
         (!node.deleted).then_some(node.generation)
     }
 
     /// The generation that a correct coordinator would send.
     pub(super) fn generation(&self, node: Cid) -> u64 {
-        self.living_generation(node).map_or(0, |generation| generation.0)
+        self.live_generation_of(node).map_or(0, |generation| generation.0)
     }
 
     /// The identities of all entities of a kind, or of all.

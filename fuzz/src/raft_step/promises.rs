@@ -244,7 +244,7 @@ impl Promises {
                 assert_eq!(known.term, *term, "a term is durable before anything is said in it");
             }
             // Log repair: any replica may return entries, and the receiver does not take it for a leader.
-            Body::Append(append) if append.gives_back() => {
+            Body::Append(append) if append.is_repair_response() => {
                 assert_eq!(known.term, *term, "a term is durable before entries are returned in it");
                 self.check_repair(*to, append);
             }
@@ -324,7 +324,7 @@ pub(super) fn situation_of(output: &Output) -> Option<&'static str> {
         Output::Write(plan) if plan.truncate_from.is_some() => "a truncation",
         Output::Send(message) => match &message.body {
             Body::RequestVoteReply(reply) if reply.granted => "a vote given",
-            Body::Append(append) if append.gives_back() => "entries returned for log repair",
+            Body::Append(append) if append.is_repair_response() => "entries returned for log repair",
             Body::AppendReply(_) => "an acknowledgement",
             Body::SnapshotChunk(_) => "a leader's chunk sent",
             Body::TimeoutNow(_) => "a wish that another takes over",

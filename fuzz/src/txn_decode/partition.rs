@@ -84,7 +84,7 @@ impl Partition {
         let batch = [(Index(self.log.len() as u64 + 1), Term(1), entry)];
         // An error would stop every replica of the partition, again after each restart.
         let (_, effect) = self.machine.apply_batch(&self.store, &batch).expect("no entry is fatal").remove(0);
-        (effect, self.machine.take_answers().pop().and_then(|(_, response)| response.ok()))
+        (effect, self.machine.take_transaction_results().pop().and_then(|(_, response)| response.ok()))
     }
 
     pub(super) fn apply(&mut self, entry: &[u8], situations: &mut Situations) {

@@ -9,7 +9,7 @@ use kotoba_db_cluster::{
         guard::CommitHeader,
         mvcc::{Ends, Filter, ReadOp, ReadRequest, brief},
         read_set::ReadSet,
-        transaction::{Entry, RowKey, Write, answer_bytes},
+        transaction::{Entry, RowKey, Write, encode_answer},
         validation::ConflictQuery,
     },
     query::{Context, Map, Node, NodeId, Point, Value, temporal},
@@ -141,7 +141,7 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
         partition.encode(&Entry::Commit { attempt: attempt(0), at: Timestamp(6), others: Vec::new() });
     add(Kind::Entry, &CommitHeader { version: 1, operations: Vec::new() }.before(commit.into()));
     add(Kind::Entry, &partition.encode(&Entry::Write { write: ENTITIES[6].clone(), after: Timestamp(5) }));
-    add(Kind::EntryResponse, &answer_bytes(&Ok(Outcome::Committed(Timestamp(6)))));
+    add(Kind::EntryResponse, &encode_answer(&Ok(Outcome::Committed(Timestamp(6)))));
     add(Kind::Log, &Vec::from_iter(0..80));
     add(Kind::Errand, &[3, 1, 7]);
     add(Kind::Listings, &[1, 7, 1, b'u', 0, 0, 0, 1, 1, 7, 0, 0, 9, 1, 2, 3, 1, 1, 1, b'q', 2, 3, 64]);

@@ -160,7 +160,7 @@ impl Log<'_, '_> {
 
     fn prepare_spare(&mut self) {
         let Some(writer) = &mut self.writer else { return };
-        if let Some(order) = writer.order_spare()
+        if let Some(order) = writer.request_spare()
             && let Ok(spare) = prepare_spare(&mut self.disk, order)
         {
             writer.offer_spare(spare);

@@ -69,7 +69,7 @@ fn apply(rows: &mut Rows, seed: u64, number: u64) {
 fn write<S: GraphStore>(store: &S, seed: u64, number: u64) {
     let (ended, changes) = commit(seed, number);
     if let Some(group) = ended {
-        store.end_group(group).expect("the disk works");
+        store.drop_group(group).expect("the disk works");
     }
     let mut batch = Batch::new();
     for (key, value) in changes {

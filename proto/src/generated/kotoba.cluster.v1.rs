@@ -4,7 +4,7 @@ pub struct TunnelChunk {
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
 }
-/// Arrays and maps within each other: 30 at most, which every decoder of these messages reads.
+/// Arrays and maps nest at most 30 deep, which every decoder of these messages supports.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Value {
     #[prost(oneof = "value::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
@@ -71,7 +71,7 @@ pub mod operation {
 pub struct CreateNode {
     #[prost(map = "string, message", tag = "1")]
     pub properties: ::std::collections::HashMap<::prost::alloc::string::String, Value>,
-    /// Part of the first block beside the properties; absent when empty.
+    /// Part of the first block, besides the properties; absent when empty.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
 }
@@ -122,41 +122,41 @@ pub struct ClientRequest {
     pub request_id: u64,
     #[prost(message, optional, tag = "3")]
     pub operation: ::core::option::Option<Operation>,
-    /// Every request id below this one has been answered to this client.
+    /// The client has received the responses to all request ids below this one.
     #[prost(uint64, tag = "4")]
     pub acked_below: u64,
-    /// The partition of the entity, where the client knows it (receipts tell); saves a look-up.
+    /// The entity's partition, if the client knows it from a receipt. It saves a lookup.
     #[prost(uint32, optional, tag = "5")]
     pub partition: ::core::option::Option<u32>,
-    /// The epoch of the partition map the client routed by; 0 where it did not route.
+    /// The epoch of the partition map that the client routed by; 0 if it did not route.
     #[prost(uint64, tag = "6")]
     pub map_epoch: u64,
-    /// EVENTUAL: answered as soon as the asked node has it on its disk, and carried out when the partition can.
+    /// EVENTUAL: acknowledged once it is on the called node's disk, and executed when the partition is available.
     #[prost(enumeration = "Consistency", tag = "7")]
     pub consistency: i32,
-    /// The largest `number` that the client was told: no query sees this write without what that answer was about.
+    /// The highest timestamp (`number`) that the client has received. No query sees this write without what that response covered.
     #[prost(uint64, tag = "8")]
     pub after: u64,
-    /// Those of a new entity. An update adds the labels. From feature level 4 on, and not with EVENTUAL.
+    /// The marks of a new entity. An update adds the labels. From feature level 4 on, and not with EVENTUAL.
     #[prost(message, optional, tag = "9")]
     pub marks: ::core::option::Option<Marks>,
-    /// An update that changes nothing writes no version. Likewise.
+    /// An update that changes nothing writes no version. From feature level 4 on, and not with EVENTUAL.
     #[prost(bool, tag = "10")]
     pub if_different: bool,
 }
-/// What an entity has beside its properties.
+/// An entity's labels, property types and edge key.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Marks {
-    /// Of a node.
+    /// Only for a node.
     #[prost(string, repeated, tag = "1")]
     pub labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Properties that stand for a date, a duration and so on: docs/internals/graph-format.md.
+    /// The types of properties that represent a date, a duration and so on: docs/internals/graph-format.md.
     #[prost(map = "string, string", tag = "2")]
     pub types: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Tells edges apart that are equal otherwise.
+    /// Distinguishes edges that are otherwise equal.
     #[prost(string, tag = "3")]
     pub edge_key: ::prost::alloc::string::String,
 }
@@ -182,20 +182,20 @@ pub struct ClientResponse {
     /// "KDB-0012"; empty on success.
     #[prost(string, tag = "9")]
     pub error_code: ::prost::alloc::string::String,
-    /// Address (HOST:PORT) of the node that leads the partition, where known: a hint for the next request.
+    /// Address (HOST:PORT) of the partition's leader, if known: a hint for the next request.
     #[prost(string, tag = "10")]
     pub leader_address: ::prost::alloc::string::String,
     #[prost(uint64, tag = "11")]
     pub map_epoch: u64,
-    /// Not carried out yet: the node that answered has it in its queue.
+    /// Not executed yet: the write is in the responding node's queue.
     #[prost(bool, tag = "12")]
     pub queued: bool,
-    /// Between nodes: what came of an entry of a transaction, encoded as in the log.
+    /// Between nodes: the outcome of a transaction's entry, encoded as in the log.
     #[prost(bytes = "bytes", tag = "13")]
     pub transaction: ::prost::bytes::Bytes,
     #[prost(enumeration = "Change", tag = "14")]
     pub change: i32,
-    /// For `after` of later requests.
+    /// The write's timestamp, for `after` of later requests.
     #[prost(uint64, tag = "15")]
     pub number: u64,
 }
@@ -213,7 +213,7 @@ pub struct TransactRequest {
 pub mod transact_request {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum What {
-        /// The statements behind it are one transaction.
+        /// The following statements are one transaction.
         #[prost(message, tag = "1")]
         Begin(super::BeginTransaction),
         #[prost(message, tag = "2")]
@@ -237,7 +237,7 @@ pub struct Statement {
     #[prost(map = "string, message", tag = "2")]
     pub parameters: ::std::collections::HashMap<::prost::alloc::string::String, Datum>,
 }
-/// What an expression of a statement can be.
+/// A Cypher value.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Datum {
     #[prost(oneof = "datum::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
@@ -290,7 +290,7 @@ pub struct Temporal {
     /// "date", "localtime", "time", "localdatetime", "datetime" or "duration"
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
-    /// As ISO 8601 has it.
+    /// In ISO 8601 format.
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
 }
@@ -335,8 +335,8 @@ pub struct GraphPath {
     #[prost(message, repeated, tag = "2")]
     pub relationships: ::prost::alloc::vec::Vec<GraphRelationship>,
 }
-/// To `run`: columns, rows and a summary, or an error. To the others: a summary, or an error. After an error in a transaction
-/// it is rolled back.
+/// `run` gets columns, rows and a summary, or an error. The other requests get a summary or an error. An error in a transaction rolls it
+/// back.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactResponse {
     #[prost(oneof = "transact_response::What", tags = "1, 2, 3, 4")]
@@ -374,10 +374,10 @@ pub struct Summary {
     /// What it changed: "nodes-created" and so on.
     #[prost(map = "string, int64", tag = "2")]
     pub counters: ::std::collections::HashMap<::prost::alloc::string::String, i64>,
-    /// Of EXPLAIN and PROFILE.
+    /// For EXPLAIN and PROFILE.
     #[prost(string, tag = "3")]
     pub plan: ::prost::alloc::string::String,
-    /// For `after` of later single writes.
+    /// A timestamp, for `after` of later single writes.
     #[prost(uint64, tag = "4")]
     pub number: u64,
 }
@@ -393,24 +393,24 @@ pub struct StatementError {
 pub struct ReadOptions {
     #[prost(enumeration = "Consistency", tag = "1")]
     pub consistency: i32,
-    /// For SESSION: the log index of this partition the answer must include.
+    /// For SESSION: the log index of this partition that the read must include.
     #[prost(uint64, tag = "2")]
     pub min_index: u64,
     #[prost(uint32, optional, tag = "3")]
     pub partition: ::core::option::Option<u32>,
-    /// Set by a node that passes a request on; such a request is never passed on again.
+    /// Set by a node that forwards a request. Such a request is never forwarded again.
     #[prost(bool, tag = "4")]
     pub forwarded: bool,
-    /// For STRONG: what the answer may rest on.
+    /// For STRONG: how the leader confirms the read.
     #[prost(enumeration = "ReadMode", tag = "5")]
     pub mode: i32,
     #[prost(enumeration = "ReadPlace", tag = "6")]
     pub place: i32,
-    /// For SESSION: what the client has seen, the log index of each partition. Receipts and answers tell it.
+    /// For SESSION: the highest log index of each partition that the client has seen in receipts and responses.
     #[prost(map = "uint32, uint64", tag = "7")]
     pub session: ::std::collections::HashMap<u32, u64>,
 }
-/// How old an answer may be. Absent where it is the latest.
+/// The staleness bound of a response. Absent if it is current.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Staleness {
     /// It includes everything that was acknowledged longer ago than this. Absent: not known.
@@ -450,7 +450,7 @@ pub struct GetEntityRequest {
     pub cid: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<ReadOptions>,
-    /// On a stream: names the request in its answer.
+    /// On a stream: identifies the request in its response.
     #[prost(uint64, tag = "3")]
     pub id: u64,
 }
@@ -462,20 +462,20 @@ pub struct GetEntityResponse {
     pub entity: ::core::option::Option<Entity>,
     #[prost(uint32, tag = "3")]
     pub partition: u32,
-    /// The applied index the answer was read at, also where nothing was found.
+    /// The applied index at which the entity was read, also if it was not found.
     #[prost(uint64, tag = "4")]
     pub log_index: u64,
     #[prost(message, optional, tag = "5")]
     pub staleness: ::core::option::Option<Staleness>,
-    /// On a stream: the request's.
+    /// On a stream: the request's id.
     #[prost(uint64, tag = "6")]
     pub id: u64,
-    /// On a stream: why there is no answer, like in a ClientResponse. A call of its own fails.
+    /// On a stream: the error, as in a ClientResponse. A unary call fails instead.
     #[prost(string, tag = "7")]
     pub error_message: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub error_code: ::prost::alloc::string::String,
-    /// For `after` of later requests.
+    /// A timestamp, for `after` of later requests.
     #[prost(uint64, tag = "9")]
     pub number: u64,
 }
@@ -510,10 +510,10 @@ pub struct NeighborsRequest {
     pub label: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "4")]
     pub options: ::core::option::Option<ReadOptions>,
-    /// The most neighbours to return; 0: as many as one answer holds.
+    /// The most neighbours to return; 0: as many as fit into one response.
     #[prost(uint32, tag = "5")]
     pub limit: u32,
-    /// Opaque position: empty to begin, then what the previous answer said.
+    /// Opaque position: empty at first, then that of the previous response.
     #[prost(bytes = "bytes", tag = "6")]
     pub resume: ::prost::bytes::Bytes,
 }
@@ -545,7 +545,7 @@ pub struct HistoryRequest {
     pub cid: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<ReadOptions>,
-    /// Versions to leave out, from the oldest on: those of the answers before.
+    /// The number of oldest versions to skip: those of the previous responses.
     #[prost(uint64, tag = "3")]
     pub skip: u64,
 }
@@ -556,7 +556,7 @@ pub struct HistoryResponse {
     /// Oldest first.
     #[prost(message, repeated, tag = "2")]
     pub versions: ::prost::alloc::vec::Vec<Version>,
-    /// All versions of the entity. Where the answer ends before them, ask again and skip those it had.
+    /// The entity's total number of versions. If the response has fewer, call again and skip those received.
     #[prost(uint64, tag = "3")]
     pub total: u64,
     #[prost(message, optional, tag = "4")]
@@ -581,7 +581,7 @@ pub struct QueryRequest {
     pub options: ::core::option::Option<ReadOptions>,
     #[prost(uint32, tag = "6")]
     pub limit: u32,
-    /// Of by_label and by_property: empty to begin, then what the previous answer said.
+    /// For by_label and by_property: empty at first, then that of the previous response.
     #[prost(bytes = "bytes", tag = "7")]
     pub resume: ::prost::bytes::Bytes,
     #[prost(oneof = "query_request::Query", tags = "1, 2, 3, 4")]
@@ -615,12 +615,12 @@ pub struct QueryResponse {
     pub entities: ::prost::alloc::vec::Vec<Entity>,
     #[prost(message, repeated, tag = "2")]
     pub neighbors: ::prost::alloc::vec::Vec<Neighbor>,
-    /// More was found than was asked for or than one answer holds.
+    /// The results exceed the limit, or do not fit into one response.
     #[prost(bool, tag = "3")]
     pub cut: bool,
     #[prost(message, optional, tag = "4")]
     pub staleness: ::core::option::Option<Staleness>,
-    /// Where the rest begins; empty where nothing is left. (Neighbours have pages of their own: the call Neighbors.)
+    /// Where the rest begins; empty if nothing is left. To page through neighbours, use the call Neighbors.
     #[prost(bytes = "bytes", tag = "5")]
     pub resume: ::prost::bytes::Bytes,
 }
@@ -628,7 +628,7 @@ pub struct QueryResponse {
 pub struct ScanRequest {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
-    /// Opaque position: empty to begin, then what the previous answer said.
+    /// Opaque position: empty at first, then that of the previous response.
     #[prost(bytes = "bytes", tag = "2")]
     pub resume: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "3")]
@@ -641,7 +641,7 @@ pub struct ScanRequest {
     /// Only nodes with one of these keys, found by an index. Nodes of earlier versions send others too.
     #[prost(string, repeated, tag = "6")]
     pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Reads the living entities of one kind in the snapshot at this timestamp, which `db.timestamp()` returns. 0: the latest state.
+    /// Reads the live entities of one kind in the snapshot at this timestamp, which `db.timestamp()` returns. 0: the latest state.
     #[prost(uint64, tag = "7")]
     pub snapshot: u64,
 }
@@ -658,7 +658,7 @@ pub struct ScanResponse {
     /// By CID, of the entities that have any. Not with `keys`.
     #[prost(map = "string, message", tag = "5")]
     pub marks: ::std::collections::HashMap<::prost::alloc::string::String, Marks>,
-    /// That of the request. Nodes below feature level 11 ignore it, and send 0.
+    /// The request's snapshot. Nodes below feature level 11 ignore it, and send 0.
     #[prost(uint64, tag = "6")]
     pub snapshot: u64,
 }
@@ -669,7 +669,7 @@ pub struct ConfirmRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConfirmResponse {
-    /// One for each group asked, in the same order.
+    /// One for each requested group, in the same order.
     #[prost(message, repeated, tag = "1")]
     pub confirmations: ::prost::alloc::vec::Vec<Confirmation>,
 }
@@ -677,10 +677,10 @@ pub struct ConfirmResponse {
 pub struct Confirmation {
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// A state that includes this index of the group's log answers linearizably; 0: not confirmed.
+    /// The read index: a state that includes it serves linearizable reads. 0: not confirmed.
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// Address of the leader the asked node knows of, where the group was not confirmed.
+    /// If the group was not confirmed: the address of the leader that the called node knows.
     #[prost(string, tag = "3")]
     pub leader_address: ::prost::alloc::string::String,
 }
@@ -692,13 +692,13 @@ pub struct LookupRequest {
     pub cids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "3")]
     pub options: ::core::option::Option<ReadOptions>,
-    /// For writers of edges, one for each node: the number of the edge, or 0 before it is written.
+    /// For edge writes, one for each node: the edge's timestamp, or 0 before it is written.
     #[prost(uint64, repeated, tag = "4")]
     pub numbers: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LookupResponse {
-    /// One for each CID, in the same order; 0: there is no such living node.
+    /// One for each CID, in the same order; 0: there is no such live node.
     #[prost(uint64, repeated, tag = "1")]
     pub generations: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, optional, tag = "2")]
@@ -709,7 +709,7 @@ pub struct LookupResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrawRequest {
-    /// The version of the meta group's registers that the asking node knows.
+    /// The version of the meta group's registers that the caller knows.
     #[prost(uint64, tag = "1")]
     pub registers: u64,
 }
@@ -717,7 +717,7 @@ pub struct DrawRequest {
 pub struct DrawResponse {
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// The registers, where they are later than that.
+    /// The registers, if they are newer than the caller's.
     #[prost(bytes = "bytes", tag = "2")]
     pub registers: ::prost::bytes::Bytes,
 }
@@ -725,8 +725,7 @@ pub struct DrawResponse {
 pub struct BeginBackupRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginBackupResponse {
-    /// Snapshots that are taken from now on hold one state below it. 0: there was no transaction yet, so ask again
-    /// afterwards.
+    /// The backup's timestamp: snapshots taken from now on are consistent below it. 0: there was no transaction yet, so call again afterwards.
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// Indexes, constraints and users.
@@ -747,7 +746,7 @@ pub struct LookRequest {
     /// Only versions are compared: the blocks may be left out.
     #[prost(bool, tag = "2")]
     pub without_blocks: bool,
-    /// In place of looks, from feature level 4 on: one question for many partitions, which has one answer.
+    /// Replaces `looks`, from feature level 4 on: a filter or aggregation pushed down to many partitions, with one result.
     #[prost(bytes = "bytes", tag = "3")]
     pub errand: ::prost::bytes::Bytes,
     /// An erasure reads a dropped database, whose seal keeps all other readers out.
@@ -758,11 +757,11 @@ pub struct LookRequest {
 pub struct PartitionLook {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
-    /// Encoded like what transactions write to the log: docs/internals/graph-format.md.
+    /// A read request, encoded like transactions' log entries: docs/internals/graph-format.md.
     #[prost(bytes = "bytes", tag = "2")]
     pub look: ::prost::bytes::Bytes,
 }
-/// One answer for each question, in the same order.
+/// One result for each read, in the same order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookResponse {
     #[prost(message, repeated, tag = "1")]
@@ -772,7 +771,7 @@ pub struct LookResponse {
 pub struct LookAnswer {
     #[prost(bytes = "bytes", tag = "1")]
     pub looked: ::prost::bytes::Bytes,
-    /// Why there is no answer, where there is none.
+    /// The error, if the read has failed.
     #[prost(string, tag = "2")]
     pub error_code: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -780,7 +779,7 @@ pub struct LookAnswer {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {
-    /// Only what the asked node knows of itself.
+    /// Only the called node's own status.
     #[prost(bool, tag = "1")]
     pub local: bool,
 }
@@ -801,10 +800,10 @@ pub struct StatusResponse {
     pub partition_count: u32,
     #[prost(uint32, tag = "7")]
     pub replication_factor: u32,
-    /// What is still missing before the cluster serves, for people.
+    /// What is still missing before the cluster serves, as human-readable text.
     #[prost(string, repeated, tag = "8")]
     pub waiting_for: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The cluster's feature level. 0: the node that answers knows nothing of levels, and it is the first.
+    /// The cluster's feature level. 0: the responding node predates levels, which means the first.
     #[prost(uint32, tag = "9")]
     pub feature_level: u32,
 }
@@ -823,25 +822,25 @@ pub struct NodeStatus {
     pub partitions: ::prost::alloc::vec::Vec<PartitionStatus>,
     #[prost(message, optional, tag = "6")]
     pub meta: ::core::option::Option<PartitionStatus>,
-    /// Writes of the level EVENTUAL that this node has taken and not delivered yet.
+    /// EVENTUAL writes that this node has queued and not delivered yet.
     #[prost(uint64, tag = "7")]
     pub queued: u64,
-    /// Those that were refused and wait for somebody to decide.
+    /// Queued writes that were refused, and wait for an operator's decision.
     #[prost(uint64, tag = "8")]
     pub refused: u64,
-    /// Why this node takes no such writes, where it does not.
+    /// Why this node queues no writes, if so.
     #[prost(string, tag = "9")]
     pub queue_fault: ::prost::alloc::string::String,
-    /// How long the oldest of those that are not delivered has waited.
+    /// How long the oldest undelivered write has waited.
     #[prost(uint64, tag = "10")]
     pub queued_for_millis: u64,
-    /// The highest feature level it can do. 0: it knows nothing of levels, and can do the first, or it is unreachable.
+    /// The highest feature level that it supports. 0: it predates levels and supports the first, or it is unreachable.
     #[prost(uint32, tag = "11")]
     pub feature_level: u32,
-    /// HOST:PORT at which it serves Bolt, for Neo4j's drivers; empty where it does not, or is unreachable.
+    /// HOST:PORT at which it serves Bolt, for Neo4j's drivers; empty if it does not, or is unreachable.
     #[prost(string, tag = "12")]
     pub bolt: ::prost::alloc::string::String,
-    /// What its operator should see to, a sentence each: no TLS, a certificate that expires.
+    /// Warnings for the operator, a sentence each: no TLS, a certificate that expires.
     #[prost(string, repeated, tag = "13")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -868,14 +867,14 @@ pub struct PartitionStatus {
     pub leader: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "9")]
     pub replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What is damaged or failed, where something is.
+    /// The replica's fault, if any.
     #[prost(string, tag = "10")]
     pub fault: ::prost::alloc::string::String,
-    /// Of the state at `applied`. 0: the node knows nothing of levels, and it is the first.
+    /// Of the state at `applied`. 0: the node predates levels, which means the first.
     #[prost(uint32, tag = "11")]
     pub feature_level: u32,
 }
-/// As many as one answer holds, from this number on.
+/// Lists as many as fit into one response, from this number on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRefusedRequest {
     #[prost(uint64, tag = "1")]
@@ -901,7 +900,7 @@ pub struct RefusedWrite {
 pub struct SettleRefusedRequest {
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// Carry it out again, as a new request. Else it is forgotten.
+    /// Retry the write as a new request. Otherwise it is discarded.
     #[prost(bool, tag = "2")]
     pub again: bool,
 }
@@ -932,25 +931,25 @@ pub struct StartVerifyResponse {
     #[prost(uint64, tag = "1")]
     pub log_index: u64,
 }
-/// Asked of one member: never passed on.
+/// Served by the called member, and never forwarded.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VerifyDigestRequest {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
     #[prost(uint64, tag = "2")]
     pub log_index: u64,
-    /// The digest that the state machine keeps, at a marker that a leader entered by itself: nothing is read for it, and
-    /// `keys` is 0. Nodes of release 0.1 read all rows in any case.
+    /// Return the digest that the state machine maintains, at a marker that a leader proposed by itself. No rows are read, and `keys` is 0.
+    /// Nodes of release 0.1 read all rows in any case.
     #[prost(bool, tag = "3")]
     pub kept: bool,
-    /// Beside `kept`: a majority holds another state there, as whoever asks has found. The node asks the others too, and
-    /// where that is so its replica goes out of service.
+    /// With `kept`: the caller has found that a majority holds another state at the marker. The node checks with the others, and if that is
+    /// so, takes its replica out of service.
     #[prost(bool, tag = "4")]
     pub differs: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VerifyDigestResponse {
-    /// False: not reached yet, ask again.
+    /// False: the marker is not applied yet, so call again.
     #[prost(bool, tag = "1")]
     pub ready: bool,
     #[prost(string, tag = "2")]
@@ -1055,7 +1054,7 @@ pub struct LogEntry {
     pub client_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "5")]
     pub request_id: u64,
-    /// The entry as the log holds it; where present, 3 to 5 are not read.
+    /// The entry as the log holds it. If it is present, fields 3 to 5 are ignored.
     #[prost(bytes = "bytes", tag = "6")]
     pub payload: ::prost::bytes::Bytes,
     #[prost(enumeration = "EntryKind", tag = "7")]
@@ -1116,10 +1115,10 @@ pub struct PartitionReplicas {
     /// Node ids of the voters, in the ring's order.
     #[prost(string, repeated, tag = "2")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The leader the asked node knows of; empty where it knows none.
+    /// The leader that the called node knows; empty if it knows none.
     #[prost(string, tag = "3")]
     pub leader: ::prost::alloc::string::String,
-    /// Node ids of those that hold a copy and do not vote.
+    /// Node ids of the non-voting replicas.
     #[prost(string, repeated, tag = "4")]
     pub learners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -1134,14 +1133,13 @@ pub struct JoinRequest {
     pub incarnation: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "4")]
     pub protocol_version: u32,
-    /// Without an incarnation the request announces the node: it may join from this address only, and
-    /// this is what it will be there for.
+    /// Without an incarnation the request announces the node: it may join from this address only, and will have this role.
     #[prost(enumeration = "MemberRole", tag = "5")]
     pub role: i32,
-    /// What may fail together with the node; empty where it says that it knows of nothing, absent where it says nothing.
+    /// The node's failure domain. Empty: it declares that it has none. Absent: it declares nothing.
     #[prost(string, optional, tag = "6")]
     pub zone: ::core::option::Option<::prost::alloc::string::String>,
-    /// The highest feature level the node can do, as in its introduction.
+    /// The highest feature level that the node supports, as in its Hello.
     #[prost(uint32, tag = "7")]
     pub feature_level: u32,
     /// The node's signature of `challenge` and its own address.
@@ -1162,13 +1160,12 @@ pub struct JoinResponse {
     #[prost(bytes = "bytes", tag = "2")]
     pub meta_state: ::prost::bytes::Bytes,
 }
-/// Begins: the node gives its partitions away and is a member until it holds none.
+/// Starts the removal: the node gives its partitions away, and stays a member until it holds none.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaveRequest {
     #[prost(string, tag = "1")]
     pub node_id: ::prost::alloc::string::String,
-    /// Copies of each partition that are enough, where fewer nodes are left than the replication factor
-    /// asks for; 0: as many as that.
+    /// The number of copies of each partition that is acceptable if fewer nodes remain than the replication factor; 0: the replication factor.
     #[prost(uint32, tag = "2")]
     pub copies_min: u32,
 }
@@ -1216,7 +1213,7 @@ pub struct Member {
     pub address: ::prost::alloc::string::String,
     #[prost(enumeration = "MemberRole", tag = "3")]
     pub role: i32,
-    /// "up", "unreachable" from the asked node, or "announced": it has not come yet.
+    /// "up", "unreachable" from the called node, or "announced": it has not joined yet.
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
     /// Partitions in which it votes, and those it holds a copy of without a vote.
@@ -1224,15 +1221,15 @@ pub struct Member {
     pub votes: u32,
     #[prost(uint32, tag = "6")]
     pub copies: u32,
-    /// Partitions on their way to it, and away from it.
+    /// Partitions being moved to it, and away from it.
     #[prost(uint32, tag = "7")]
     pub to_receive: u32,
     #[prost(uint32, tag = "8")]
     pub to_give: u32,
-    /// Where it says it is; empty where it does not.
+    /// Its declared zone; empty if it has none.
     #[prost(string, tag = "9")]
     pub zone: ::prost::alloc::string::String,
-    /// By gossip: "alive", "suspected" or "failed". Empty where it has not come yet.
+    /// By gossip: "alive", "suspected" or "failed". Empty if it has not joined yet.
     #[prost(string, tag = "10")]
     pub health: ::prost::alloc::string::String,
 }
@@ -1260,19 +1257,19 @@ pub struct Hello {
     /// What a bootstrapped node knows of the members, so that a late one can adopt the same genesis.
     #[prost(message, repeated, tag = "9")]
     pub genesis: ::prost::alloc::vec::Vec<GenesisMember>,
-    /// The node's number in the cluster; 0 before bootstrap.
+    /// The node's peer id in the cluster; 0 before bootstrap.
     #[prost(uint64, tag = "10")]
     pub peer: u64,
-    /// It leads only where nobody else can.
+    /// It leads only if no other node can.
     #[prost(bool, tag = "11")]
     pub has_election_delay: bool,
-    /// The highest feature level it can do. 0: it knows nothing of levels, and can do the first.
+    /// The highest feature level that it supports. 0: it predates levels, and supports the first.
     #[prost(uint32, tag = "12")]
     pub feature_level: u32,
-    /// Of its data directory, as far as it has looked. Programs that know earlier formats only do not open it.
+    /// The format of its data directory when last checked. Programs that know only earlier formats do not open it.
     #[prost(uint32, tag = "13")]
     pub data_dir_format: u32,
-    /// HOST:PORT at which it serves Bolt; empty where it does not.
+    /// HOST:PORT at which it serves Bolt; empty if it does not.
     #[prost(string, tag = "14")]
     pub bolt_address: ::prost::alloc::string::String,
     /// The Ed25519 public key of its data directory.
@@ -1315,8 +1312,8 @@ pub struct PeerFrame {
     /// For the node that leads the meta group.
     #[prost(message, repeated, tag = "7")]
     pub group_members: ::prost::alloc::vec::Vec<GroupMembers>,
-    /// The sender lives, and this is how often its data directory was opened: stands for the heartbeats of all groups
-    /// that are at rest. 0: the frame is no such sign.
+    /// The sender's boot epoch: how often its data directory was opened. It replaces the heartbeats of all hibernating groups. 0: the frame is
+    /// no such liveness signal.
     #[prost(uint64, tag = "8")]
     pub life: u64,
     /// Not 0: to be sent back at once, as `pong`.
@@ -1333,7 +1330,7 @@ pub struct PeerFrame {
 pub struct Gossip {
     #[prost(message, repeated, tag = "1")]
     pub heartbeats: ::prost::alloc::vec::Vec<MemberHeartbeat>,
-    /// The receiver is to answer with all that it knows.
+    /// The receiver is to reply with all heartbeats that it knows.
     #[prost(bool, tag = "2")]
     pub asks: bool,
 }
@@ -1343,12 +1340,12 @@ pub struct MemberHeartbeat {
     pub peer: u64,
     #[prost(uint64, tag = "2")]
     pub count: u64,
-    /// How long ago somebody heard it from the member itself.
+    /// How long ago a node received it from the member itself.
     #[prost(uint64, tag = "3")]
     pub age_millis: u64,
 }
-/// A group's committed members, told by its leader when they are those the map wants and the map does
-/// not know it yet. Not answered: the map changes, or it is told again.
+/// A group's committed members. Its leader reports them when they match the map, and the map does not record that yet. There is no reply:
+/// the map changes, or the report is repeated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupMembers {
     #[prost(uint32, tag = "1")]
@@ -1358,7 +1355,7 @@ pub struct GroupMembers {
     #[prost(uint64, repeated, tag = "3")]
     pub learners: ::prost::alloc::vec::Vec<u64>,
 }
-/// A client's write on its way to the partition's leader.
+/// A client's write, forwarded to the partition's leader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Forward {
     #[prost(uint64, tag = "1")]
@@ -1402,8 +1399,7 @@ pub struct Heartbeat {
     /// How much longer than usual the silence after this heartbeat will be.
     #[prost(uint64, tag = "8")]
     pub silence_millis: u64,
-    /// What the leader asks for, to read by lease: that the follower helps to elect nobody for so long on
-    /// its own clock, in milliseconds; 0: nothing.
+    /// For lease reads: the leader asks the follower to grant no vote for this many milliseconds on its own clock; 0: no request.
     #[prost(uint32, tag = "9")]
     pub promise_millis: u32,
 }
@@ -1422,7 +1418,7 @@ pub struct HeartbeatReply {
     /// Highest index the follower holds (durable or not) of the leader's log; 0: none verified.
     #[prost(uint64, tag = "6")]
     pub verified: u64,
-    /// The promise that was asked for is given.
+    /// The follower grants the requested promise.
     #[prost(bool, tag = "7")]
     pub promised: bool,
 }
@@ -1473,7 +1469,7 @@ pub mod raft_message {
 /// A follower asks its leader at which index linearizable reads may be served.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndex {
-    /// The question's name: how often the follower's data directory was opened, and a number of that life.
+    /// With `number`, the request's id: the follower's boot epoch, and a sequence number within it.
     #[prost(uint64, tag = "1")]
     pub boot: u64,
     #[prost(uint64, tag = "2")]
@@ -1499,14 +1495,14 @@ pub struct RequestVote {
     pub campaign_term: u64,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<Position>,
-    /// The leader asked the candidate to take over: voters that hear the leader answer all the same.
+    /// A leadership transfer: voters respond even if they have a live leader.
     #[prost(bool, tag = "4")]
     pub transfer: bool,
 }
-/// A leader wants a voter to stand for election at once.
+/// A leader tells a voter to start an election at once.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TimeoutNow {
-    /// The leader's last entry: one whose log ends elsewhere does nothing.
+    /// The leader's last entry. A voter whose log ends elsewhere ignores the message.
     #[prost(message, optional, tag = "1")]
     pub last: ::core::option::Option<Position>,
 }
@@ -1523,7 +1519,7 @@ pub struct RequestVoteReply {
 pub struct Append {
     #[prost(message, optional, tag = "1")]
     pub prev: ::core::option::Option<Position>,
-    /// One payload an entry.
+    /// One payload per entry.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub payloads: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// Term runs of the entries: each names the last index of its run.
@@ -1536,10 +1532,10 @@ pub struct Append {
     pub commit: u64,
     #[prost(uint64, tag = "6")]
     pub round: u64,
-    /// The last entry was certainly not created before: unix nanoseconds. 0: not known, without bounded time.
+    /// A lower bound of the last entry's creation time, in Unix nanoseconds. 0: unknown, without bounded time.
     #[prost(uint64, tag = "7")]
     pub created: u64,
-    /// To a witness: payloads are left empty, but for configurations.
+    /// To a witness: payloads are left empty, except for configurations.
     #[prost(bool, tag = "8")]
     pub without_payloads: bool,
 }
@@ -1548,7 +1544,7 @@ pub struct Append {
 pub struct LogStart {
     #[prost(message, optional, tag = "1")]
     pub position: ::core::option::Option<Position>,
-    /// The members there, encoded as in the log.
+    /// The configuration at that position, encoded as in the log.
     #[prost(bytes = "bytes", tag = "2")]
     pub configuration: ::prost::bytes::Bytes,
 }
@@ -1602,11 +1598,11 @@ pub struct SnapshotChunk {
     /// CRC-32 (IEEE) of `data`.
     #[prost(uint32, tag = "7")]
     pub checksum: u32,
-    /// A follower sends it in the leader's place.
+    /// A follower sends it on the leader's behalf.
     #[prost(bool, tag = "8")]
     pub delegated: bool,
 }
-/// A leader has one of its followers send another the state.
+/// A leader delegates sending a snapshot to one of its followers.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Delegate {
     #[prost(oneof = "delegate::What", tags = "1, 2, 3")]
@@ -1616,13 +1612,13 @@ pub struct Delegate {
 pub mod delegate {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum What {
-        /// The leader wants a snapshot to be ready, at any index from this one on.
+        /// The leader requests a snapshot at this index or later.
         #[prost(uint64, tag = "1")]
         Prepare(u64),
-        /// The follower's answer.
+        /// The follower's reply.
         #[prost(message, tag = "2")]
         Ready(super::BuiltSnapshot),
-        /// The leader wants a part of it sent.
+        /// The leader requests that a chunk be sent.
         #[prost(message, tag = "3")]
         Send(super::DelegatedPart),
     }
@@ -1633,7 +1629,7 @@ pub struct BuiltSnapshot {
     pub snapshot: u64,
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// 0: there is none, and will be none.
+    /// 0: there is no snapshot, and none will be built.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
 }
@@ -1644,7 +1640,7 @@ pub struct DelegatedPart {
     /// Without its data.
     #[prost(message, optional, tag = "2")]
     pub chunk: ::core::option::Option<SnapshotChunk>,
-    /// How long that is.
+    /// The length of the data.
     #[prost(uint64, tag = "3")]
     pub length: u64,
 }
@@ -1686,7 +1682,7 @@ pub mod change_user_request {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveUser {
-    /// Without users the cluster asks nobody for a password.
+    /// Without users the cluster requires no password.
     #[prost(bool, tag = "1")]
     pub even_the_last: bool,
 }
@@ -1696,7 +1692,7 @@ pub struct ChangeUserResponse {}
 pub struct GetLagRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetLagResponse {
-    /// The longest time for which a replica has lacked a committed entry, in the groups that the asked node leads.
+    /// The longest time for which a replica has lacked a committed entry, in the groups that the called node leads.
     #[prost(uint64, tag = "1")]
     pub millis: u64,
 }
@@ -1712,7 +1708,7 @@ pub struct ChangesRequest {
     /// A cursor, a timestamp, a bookmark or an ISO 8601 time. Empty: the earliest retained change.
     #[prost(string, tag = "1")]
     pub from: ::prost::alloc::string::String,
-    /// Whether the stream goes on when it has caught up.
+    /// Whether the stream stays open when it has caught up.
     #[prost(bool, tag = "2")]
     pub follow: bool,
 }
@@ -1721,7 +1717,7 @@ pub struct ChangesResponse {
     /// Each has the columns of `db.changes`.
     #[prost(message, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<DatumMap>,
-    /// Where to go on behind this response.
+    /// The position after this response.
     #[prost(string, tag = "2")]
     pub cursor: ::prost::alloc::string::String,
     /// There were no further changes. A followed stream says so once a second, with a later cursor.
@@ -1778,7 +1774,7 @@ pub struct ImportBatchRequest {
 pub struct ImportBatchResponse {
     #[prost(uint32, tag = "1")]
     pub created: u32,
-    /// The positions of the blocks that have to be sent as single operations. The rest were there.
+    /// The positions of the blocks that have to be sent as single operations. The other blocks that were not created already existed.
     #[prost(uint32, repeated, tag = "2")]
     pub refused: ::prost::alloc::vec::Vec<u32>,
 }
@@ -1788,7 +1784,7 @@ pub struct BeginLoadRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
-    /// Tells this backup from others.
+    /// Identifies this backup.
     #[prost(uint64, tag = "3")]
     pub fingerprint: u64,
     /// The highest log index in the backup.
@@ -1861,9 +1857,9 @@ pub enum Change {
     Created = 1,
     Changed = 2,
     Deleted = 3,
-    /// It was there as asked for: nothing was written.
+    /// The entity was already as requested: nothing was written.
     Unchanged = 4,
-    /// It was created like this before, and has other properties by now: nothing was written.
+    /// The entity was created like this before, and its properties have changed since: nothing was written.
     ChangedSince = 5,
 }
 impl Change {
@@ -1926,9 +1922,9 @@ impl Consistency {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReadPlace {
-    /// The asked node, where it has a replica.
+    /// The called node, if it has a replica.
     Here = 0,
-    /// The node that leads the partition, where one is known to.
+    /// The partition's leader, if one is known.
     LeaderNode = 1,
 }
 impl ReadPlace {
@@ -2009,7 +2005,7 @@ impl NodeRole {
         }
     }
 }
-/// What a node is there for.
+/// A member's part in replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum MemberRole {
@@ -2019,7 +2015,7 @@ pub enum MemberRole {
     Learner = 1,
     /// It holds no partition and stays a member.
     Drained = 2,
-    /// It holds no partition, and leaves as soon as that is so.
+    /// It gives its partitions away, and leaves once it holds none.
     Leaving = 3,
 }
 impl MemberRole {
@@ -2078,9 +2074,9 @@ impl EntryKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReadMode {
-    /// Confirmed by a round of heartbeats that a majority answers.
+    /// Confirmed by a heartbeat round that a majority acknowledges.
     Index = 0,
-    /// The leader's lease, where it has one: rests on the bound on clock drift.
+    /// The leader's lease, if it has one. It relies on bounded clock drift.
     Lease = 1,
 }
 impl ReadMode {
@@ -2194,8 +2190,8 @@ pub mod cluster_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The seven calls of the specification. The three consensus calls are
-        /// answered by the same core as PeerStream, which the nodes themselves use.
+        /// The seven calls of the specification. The three consensus calls are served by the same core as PeerStream, which the nodes themselves
+        /// use.
         pub async fn request_vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
@@ -2369,7 +2365,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Pipelined writes: answers come in any order, matched by request_id.
+        /// Pipelined writes: responses come in any order, matched by request_id.
         pub async fn execute_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ClientRequest>,
@@ -2422,7 +2418,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Many at a time: answers come as they are ready.
+        /// Pipelined reads: responses come as they are ready.
         pub async fn get_entity_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::GetEntityRequest>,
@@ -2568,7 +2564,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("kotoba.cluster.v1.ClusterService", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// Writes of the level EVENTUAL that their partitions refused, on the asked node.
+        /// The called node's queued (EVENTUAL) writes that their partitions refused.
         pub async fn list_refused(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRefusedRequest>,
@@ -2621,7 +2617,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Comparing the members' states at one log position.
+        /// Compares the replicas' states at one log position.
         pub async fn start_verify(
             &mut self,
             request: impl tonic::IntoRequest<super::StartVerifyRequest>,
@@ -2751,8 +2747,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("kotoba.cluster.v1.ClusterService", "Scan"));
             self.inner.unary(req, path, codec).await
         }
-        /// The cluster's nodes, and what each is there for. JoinCluster announces a node, LeaveCluster lets
-        /// one go.
+        /// The cluster's nodes and their roles. JoinCluster announces a node, and LeaveCluster removes one.
         pub async fn list_members(
             &mut self,
             request: impl tonic::IntoRequest<super::ListMembersRequest>,
@@ -2805,7 +2800,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Has a new replica take the place of one that is out of service, on the same node.
+        /// Replaces a replica that is out of service by a new one on the same node.
         pub async fn repair_replica(
             &mut self,
             request: impl tonic::IntoRequest<super::RepairReplicaRequest>,
@@ -2847,8 +2842,8 @@ pub mod cluster_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
     #[async_trait]
     pub trait ClusterService: std::marker::Send + std::marker::Sync + 'static {
-        /// The seven calls of the specification. The three consensus calls are
-        /// answered by the same core as PeerStream, which the nodes themselves use.
+        /// The seven calls of the specification. The three consensus calls are served by the same core as PeerStream, which the nodes themselves
+        /// use.
         async fn request_vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
@@ -2889,7 +2884,7 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Pipelined writes: answers come in any order, matched by request_id.
+        /// Pipelined writes: responses come in any order, matched by request_id.
         async fn execute_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ClientRequest>>,
@@ -2910,7 +2905,7 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Many at a time: answers come as they are ready.
+        /// Pipelined reads: responses come as they are ready.
         async fn get_entity_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::GetEntityRequest>>,
@@ -2944,7 +2939,7 @@ pub mod cluster_service_server {
             &self,
             request: tonic::Request<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>;
-        /// Writes of the level EVENTUAL that their partitions refused, on the asked node.
+        /// The called node's queued (EVENTUAL) writes that their partitions refused.
         async fn list_refused(
             &self,
             request: tonic::Request<super::ListRefusedRequest>,
@@ -2959,7 +2954,7 @@ pub mod cluster_service_server {
             tonic::Response<super::SettleRefusedResponse>,
             tonic::Status,
         >;
-        /// Comparing the members' states at one log position.
+        /// Compares the replicas' states at one log position.
         async fn start_verify(
             &self,
             request: tonic::Request<super::StartVerifyRequest>,
@@ -2999,8 +2994,7 @@ pub mod cluster_service_server {
             &self,
             request: tonic::Request<super::ScanRequest>,
         ) -> std::result::Result<tonic::Response<super::ScanResponse>, tonic::Status>;
-        /// The cluster's nodes, and what each is there for. JoinCluster announces a node, LeaveCluster lets
-        /// one go.
+        /// The cluster's nodes and their roles. JoinCluster announces a node, and LeaveCluster removes one.
         async fn list_members(
             &self,
             request: tonic::Request<super::ListMembersRequest>,
@@ -3015,7 +3009,7 @@ pub mod cluster_service_server {
             tonic::Response<super::AssignDutyResponse>,
             tonic::Status,
         >;
-        /// Has a new replica take the place of one that is out of service, on the same node.
+        /// Replaces a replica that is out of service by a new one on the same node.
         async fn repair_replica(
             &self,
             request: tonic::Request<super::RepairReplicaRequest>,
@@ -4367,7 +4361,7 @@ pub mod transaction_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Statements of Cypher, one after the other. Each is a transaction, or several are one: from `begin` to `commit`.
+        /// Runs Cypher statements in order. Each is a transaction of its own, unless it is between `begin` and `commit`.
         pub async fn transact(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::TransactRequest>,
@@ -4394,7 +4388,7 @@ pub mod transaction_service_client {
                 );
             self.inner.streaming(req, path, codec).await
         }
-        /// Before `BackupPartition`: what makes the partitions of a backup one state.
+        /// Precedes `BackupPartition`: gets the timestamp and registers that make a backup's partitions one consistent snapshot.
         pub async fn begin_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginBackupRequest>,
@@ -4424,7 +4418,7 @@ pub mod transaction_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Between nodes only: the next number for a transaction, from the node that leads the meta group.
+        /// Between nodes only: gets a timestamp from the oracle, on the meta group's leader.
         pub async fn draw(
             &mut self,
             request: impl tonic::IntoRequest<super::DrawRequest>,
@@ -4446,7 +4440,7 @@ pub mod transaction_service_client {
                 .insert(GrpcMethod::new("kotoba.cluster.v1.TransactionService", "Draw"));
             self.inner.unary(req, path, codec).await
         }
-        /// Between nodes only: has the meta group, which the asked node leads, look at a change of its registers.
+        /// Between nodes only: proposes a register change to the meta group, which the called node leads.
         pub async fn set_register(
             &mut self,
             request: impl tonic::IntoRequest<super::SetRegisterRequest>,
@@ -4476,7 +4470,7 @@ pub mod transaction_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Between nodes only: what a transaction sees of partitions that the asked node leads.
+        /// Between nodes only: a transaction's snapshot read of partitions that the called node leads.
         pub async fn look(
             &mut self,
             request: impl tonic::IntoRequest<super::LookRequest>,
@@ -4519,12 +4513,12 @@ pub mod transaction_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Statements of Cypher, one after the other. Each is a transaction, or several are one: from `begin` to `commit`.
+        /// Runs Cypher statements in order. Each is a transaction of its own, unless it is between `begin` and `commit`.
         async fn transact(
             &self,
             request: tonic::Request<tonic::Streaming<super::TransactRequest>>,
         ) -> std::result::Result<tonic::Response<Self::TransactStream>, tonic::Status>;
-        /// Before `BackupPartition`: what makes the partitions of a backup one state.
+        /// Precedes `BackupPartition`: gets the timestamp and registers that make a backup's partitions one consistent snapshot.
         async fn begin_backup(
             &self,
             request: tonic::Request<super::BeginBackupRequest>,
@@ -4532,12 +4526,12 @@ pub mod transaction_service_server {
             tonic::Response<super::BeginBackupResponse>,
             tonic::Status,
         >;
-        /// Between nodes only: the next number for a transaction, from the node that leads the meta group.
+        /// Between nodes only: gets a timestamp from the oracle, on the meta group's leader.
         async fn draw(
             &self,
             request: tonic::Request<super::DrawRequest>,
         ) -> std::result::Result<tonic::Response<super::DrawResponse>, tonic::Status>;
-        /// Between nodes only: has the meta group, which the asked node leads, look at a change of its registers.
+        /// Between nodes only: proposes a register change to the meta group, which the called node leads.
         async fn set_register(
             &self,
             request: tonic::Request<super::SetRegisterRequest>,
@@ -4545,7 +4539,7 @@ pub mod transaction_service_server {
             tonic::Response<super::SetRegisterResponse>,
             tonic::Status,
         >;
-        /// Between nodes only: what a transaction sees of partitions that the asked node leads.
+        /// Between nodes only: a transaction's snapshot read of partitions that the called node leads.
         async fn look(
             &self,
             request: tonic::Request<super::LookRequest>,
@@ -4988,7 +4982,7 @@ pub mod peer_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Who are you? Needed before the cluster exists (bootstrap) and on every connection.
+        /// Exchanges identities, during bootstrap and on every connection.
         pub async fn handshake(
             &mut self,
             request: impl tonic::IntoRequest<super::Hello>,
@@ -5035,7 +5029,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("kotoba.cluster.v1.PeerService", "PeerStream"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Chunks of snapshots, apart from PeerStream so that bulk never delays a heartbeat.
+        /// Snapshot chunks, separate from PeerStream so that they never delay a heartbeat.
         pub async fn snapshot_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::RaftMessage>,
@@ -5077,7 +5071,7 @@ pub mod peer_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.
     #[async_trait]
     pub trait PeerService: std::marker::Send + std::marker::Sync + 'static {
-        /// Who are you? Needed before the cluster exists (bootstrap) and on every connection.
+        /// Exchanges identities, during bootstrap and on every connection.
         async fn handshake(
             &self,
             request: tonic::Request<super::Hello>,
@@ -5099,7 +5093,7 @@ pub mod peer_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Chunks of snapshots, apart from PeerStream so that bulk never delays a heartbeat.
+        /// Snapshot chunks, separate from PeerStream so that they never delay a heartbeat.
         async fn snapshot_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::RaftMessage>>,
@@ -5680,7 +5674,7 @@ pub mod read_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Between nodes only: what a linearizable read needs from the nodes that lead. Never passed on.
+    /// Between nodes only: what a linearizable read needs from the leaders. Never forwarded.
     #[derive(Debug, Clone)]
     pub struct ReadServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5761,7 +5755,7 @@ pub mod read_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Confirms, by a round of heartbeats each, that the asked node leads these groups.
+        /// ReadIndex: confirms, with a heartbeat round each, that the called node leads these groups.
         pub async fn confirm(
             &mut self,
             request: impl tonic::IntoRequest<super::ConfirmRequest>,
@@ -5786,7 +5780,7 @@ pub mod read_service_client {
                 .insert(GrpcMethod::new("kotoba.cluster.v1.ReadService", "Confirm"));
             self.inner.unary(req, path, codec).await
         }
-        /// Generations of living nodes of partitions the asking node has no replica of.
+        /// The generations of live nodes, in partitions of which the caller has no replica.
         pub async fn lookup(
             &mut self,
             request: impl tonic::IntoRequest<super::LookupRequest>,
@@ -5823,18 +5817,18 @@ pub mod read_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ReadServiceServer.
     #[async_trait]
     pub trait ReadService: std::marker::Send + std::marker::Sync + 'static {
-        /// Confirms, by a round of heartbeats each, that the asked node leads these groups.
+        /// ReadIndex: confirms, with a heartbeat round each, that the called node leads these groups.
         async fn confirm(
             &self,
             request: tonic::Request<super::ConfirmRequest>,
         ) -> std::result::Result<tonic::Response<super::ConfirmResponse>, tonic::Status>;
-        /// Generations of living nodes of partitions the asking node has no replica of.
+        /// The generations of live nodes, in partitions of which the caller has no replica.
         async fn lookup(
             &self,
             request: tonic::Request<super::LookupRequest>,
         ) -> std::result::Result<tonic::Response<super::LookupResponse>, tonic::Status>;
     }
-    /// Between nodes only: what a linearizable read needs from the nodes that lead. Never passed on.
+    /// Between nodes only: what a linearizable read needs from the leaders. Never forwarded.
     #[derive(Debug)]
     pub struct ReadServiceServer<T> {
         inner: Arc<T>,
@@ -6915,7 +6909,7 @@ pub mod history_service_client {
                 .insert(GrpcMethod::new("kotoba.cluster.v1.HistoryService", "Changes"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// The retention, and what history occupies at the asked node.
+        /// The retention, and the size of the history on the called node.
         pub async fn get_history(
             &mut self,
             request: impl tonic::IntoRequest<super::GetHistoryRequest>,
@@ -6942,7 +6936,7 @@ pub mod history_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// What converts between timestamps and times.
+        /// The anchors that convert between timestamps and times.
         pub async fn get_anchors(
             &mut self,
             request: impl tonic::IntoRequest<super::GetAnchorsRequest>,
@@ -6995,7 +6989,7 @@ pub mod history_service_server {
             &self,
             request: tonic::Request<super::ChangesRequest>,
         ) -> std::result::Result<tonic::Response<Self::ChangesStream>, tonic::Status>;
-        /// The retention, and what history occupies at the asked node.
+        /// The retention, and the size of the history on the called node.
         async fn get_history(
             &self,
             request: tonic::Request<super::GetHistoryRequest>,
@@ -7003,7 +6997,7 @@ pub mod history_service_server {
             tonic::Response<super::GetHistoryResponse>,
             tonic::Status,
         >;
-        /// What converts between timestamps and times.
+        /// The anchors that convert between timestamps and times.
         async fn get_anchors(
             &self,
             request: tonic::Request<super::GetAnchorsRequest>,

@@ -162,7 +162,7 @@ impl Answers {
 impl Transfers {
     fn look(&mut self, group: GroupId, replica: &Replica, now: Instant) -> Verdict {
         let before = std::mem::take(self);
-        let is_open = replica.handing_over_to().is_some();
+        let is_open = replica.leadership_transfer_target().is_some();
         let was_open = u32::from(before.open.is_some());
         self.open = is_open.then(|| before.open.filter(|_| before.ended == 0).unwrap_or(now));
         // A leader whose disk is full, or that was removed, starts a transfer by itself.

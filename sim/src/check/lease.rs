@@ -24,7 +24,7 @@ pub fn held<'a>(
         if other.0.role().role == RoleKind::Leader {
             beside(group, (leader, now), other)?;
         }
-        if holds && other.0.bound_until(other.1).is_none() {
+        if holds && other.0.promised_until(other.1).is_none() {
             for (half, free) in &mut free {
                 *free += usize::from(half.contains(&other.0.id()));
             }
@@ -44,7 +44,7 @@ pub fn held<'a>(
 /// If it campaigns while it is bound by a lease promise.
 pub fn keeps_promise(group: GroupId, replica: &Replica, now: Now) -> Verdict {
     let stands = matches!(replica.role().role, RoleKind::PreCandidate | RoleKind::Candidate);
-    if !stands || replica.bound_until(now).is_none() {
+    if !stands || replica.promised_until(now).is_none() {
         return Ok(());
     }
     let message = format!("{group}: {} stands for election, and is bound by a promise", replica.id());

@@ -46,7 +46,7 @@ impl Resending {
                 Delegate::Send { to, chunk } => (part(chunk), *to),
                 Delegate::Prepare { .. } | Delegate::Ready(_) => return Ok(()),
             },
-            Body::Append(append) if !append.entries.is_empty() && !append.gives_back() => {
+            Body::Append(append) if !append.entries.is_empty() && !append.is_repair_response() => {
                 round = append.round;
                 ((None, append.entries.first.0, RETURNS_TO_ENTRIES), message.to)
             }

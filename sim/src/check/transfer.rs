@@ -10,7 +10,7 @@ use super::{Check, Verdict, Violation};
 /// # Errors
 /// If it is transferring leadership.
 pub fn proposed(group: GroupId, leader: &Replica) -> Verdict {
-    leader.handing_over_to().map_or(Ok(()), |to| {
+    leader.leadership_transfer_target().map_or(Ok(()), |to| {
         let message = format!("{group}: {} takes proposals while {to} is to take over", leader.id());
         Err(Violation::new(Check::Transfer, message))
     })
@@ -40,7 +40,7 @@ pub fn offered(group: GroupId, leader: &Replica, message: &Message) -> Verdict {
 /// # Errors
 /// If it keeps leading as before, although proposals cannot become durable.
 pub fn has_no_room(group: GroupId, replica: &Replica) -> Verdict {
-    if replica.role().role != RoleKind::Leader || replica.handing_over_to().is_some() {
+    if replica.role().role != RoleKind::Leader || replica.leadership_transfer_target().is_some() {
         return Ok(());
     }
     Err(Violation::new(

@@ -13,7 +13,7 @@ use kotoba_db_cluster::{
         self, Action, Config, Disks, GroupConfig, Host, Member, ReplicaError, ReplicaId, RequestError, Start,
         Storage, Task,
     },
-    raft::{GroupId, LeaseKind, LeaseTerms, PeerId, Promise, RoleKind},
+    raft::{GroupId, LeaseKind, LeaseSettings, PeerId, Promise, RoleKind},
     storage::wal::{MemDisk, ReadDisk as _},
 };
 
@@ -128,7 +128,7 @@ impl World {
         config.timing.hibernation = (pick(&[0, 1]) == 1).then_some(Duration::from_secs(1));
         let promise = Promise::from_millis(150).filter(|_| pick(&[0, 1]) == 1);
         config.timing.lease =
-            promise.map(|promise| LeaseTerms { promise, drift_ppm: 0, kind: LeaseKind::Promises });
+            promise.map(|promise| LeaseSettings { promise, drift_ppm: 0, kind: LeaseKind::Promises });
         config.limits.append_entries = pick(&[config.limits.append_entries, 1, 3]);
         config.limits.uncommitted_bytes = pick(&[config.limits.uncommitted_bytes, 1_000, 4_000]);
         config.limits.snapshot_chunk_bytes = pick(&[config.limits.snapshot_chunk_bytes, 128]);

@@ -60,7 +60,8 @@ impl World<'_> {
         if found.torn.is_some() {
             self.situations.count(Situation::TornTail);
         }
-        let lacking = found.groups.keys().filter_map(|group| Some((*group, self.writer.mend(*group)?)));
+        let lacking =
+            found.groups.keys().filter_map(|group| Some((*group, self.writer.begin_repair(*group)?)));
         let lacking: Vec<_> = lacking.collect();
         let explain = |model: &Model| self.explain(model, &found, &lacking, &exposure, in_doubt);
         let model = explain(&self.durable).or_else(|what| explain(&after).map_err(|_| what));

@@ -238,7 +238,7 @@ impl<'r> World<'r> {
     }
 
     fn prepare_spare(&mut self) {
-        if let Some(order) = self.writer.order_spare()
+        if let Some(order) = self.writer.request_spare()
             && let Ok(spare) = prepare_spare(self.writer.disk_mut(), order)
         {
             self.writer.offer_spare(spare);

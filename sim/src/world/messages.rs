@@ -333,7 +333,7 @@ fn matters(body: &Body) -> bool {
 fn comes_from_leader(body: &Body) -> bool {
     match body {
         Body::SnapshotChunk(chunk) => !chunk.delegated,
-        Body::Append(append) => !append.gives_back(),
+        Body::Append(append) => !append.is_repair_response(),
         Body::Heartbeat(_) | Body::LogStart(_) | Body::ReadIndexReply(_) | Body::TimeoutNow(_) => true,
         Body::RequestVote(_)
         | Body::RequestVoteReply(_)

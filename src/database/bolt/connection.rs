@@ -291,7 +291,7 @@ impl Connection {
 
     fn message_bytes_max(&self) -> usize {
         let limits = &self.settings.limits;
-        if self.has_authenticated { limits.message_bytes_max } else { limits.stranger_bytes_max }
+        if self.has_authenticated { limits.message_bytes_max } else { limits.unauthenticated_bytes_max }
     }
 
     /// Handles a RESET early: the requests before it are answered with IGNORED.
@@ -330,7 +330,7 @@ impl Connection {
         };
         let mut limits = self.settings.limits;
         if !self.has_authenticated {
-            limits.value_bytes_max = limits.value_bytes_max.min(4 * limits.stranger_bytes_max);
+            limits.value_bytes_max = limits.value_bytes_max.min(4 * limits.unauthenticated_bytes_max);
         }
         let dialect = self.dialect();
         let unpacker = Unpacker::new(&message, dialect, &limits);

@@ -8,7 +8,7 @@ pub struct Limits {
     /// Bytes of one message. A longer one is skipped and answered with a failure.
     pub message_bytes_max: usize,
     /// Bytes of one message before the client has logged on. A longer one ends the connection.
-    pub stranger_bytes_max: usize,
+    pub unauthenticated_bytes_max: usize,
     /// The approximate memory of one message's decoded values, which is many times their encoded size.
     pub value_bytes_max: usize,
     /// The nesting depth of lists and maps.
@@ -23,7 +23,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             message_bytes_max: limits::BOLT_MESSAGE_BYTES_MAX,
-            stranger_bytes_max: limits::BOLT_STRANGER_BYTES_MAX,
+            unauthenticated_bytes_max: limits::BOLT_STRANGER_BYTES_MAX,
             value_bytes_max: limits::BOLT_VALUE_BYTES_MAX,
             depth_max: limits::BOLT_DEPTH_MAX,
             results_max: limits::BOLT_RESULTS_MAX,

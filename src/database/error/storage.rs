@@ -19,7 +19,7 @@ impl From<StoreError> for ClusterError {
     fn from(error: StoreError) -> Self {
         let code = match error {
             StoreError::Damaged(_) | StoreError::NoState(_) => ErrorCode::DataDirDamaged,
-            StoreError::Io { .. } if error.lacks_files() => ErrorCode::Busy,
+            StoreError::Io { .. } if error.is_fd_exhaustion() => ErrorCode::Busy,
             StoreError::Io { .. } => ErrorCode::DiskFailed,
             StoreError::Full { .. } => ErrorCode::DiskFull,
             StoreError::Expired { .. } => ErrorCode::Expired,

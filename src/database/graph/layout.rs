@@ -58,7 +58,7 @@ pub(super) fn with_keys(view: &dyn ReadView, group: GroupId) -> Result<Option<By
 /// # Errors
 /// If the store fails or a row is damaged.
 #[cfg(feature = "node")]
-pub fn is_of_old_release(view: &dyn ReadView, group: GroupId) -> Result<bool, StoreError> {
+pub fn has_legacy_layout(view: &dyn ReadView, group: GroupId) -> Result<bool, StoreError> {
     let is_graph = !group.is_control() && rows::applied(&view, group)?.is_some();
     Ok(is_graph && State::of(view, group)? == State::Rows)
 }

@@ -98,7 +98,7 @@ pub use self::{
 #[cfg(feature = "node")]
 #[doc(hidden)]
 pub use self::{
-    layout::is_of_old_release,
+    layout::has_legacy_layout,
     live_nodes::SharedLiveNodes,
     machine::ApplyResult,
     released::downgrade::{Downgrade, DowngradeError},

@@ -162,7 +162,7 @@ impl GraphMachine {
         }
         // Cleans up after an interrupted conversion or import.
         released::clear(store, group)?;
-        store.end_group(released::staging_group(group))?;
+        store.drop_group(released::staging_group(group))?;
         keys::fill(store, group)?;
         let (defined, reports) = (Defined::of(store, group)?, Vec::new());
         let applied = rows::applied(store, group)?.ok_or(StoreError::NoState(group.0))?;
@@ -204,7 +204,7 @@ impl GraphMachine {
     /// Shares a live-node cache with other machines.
     #[cfg(feature = "node")]
     #[doc(hidden)]
-    pub fn remember_in(&mut self, nodes: std::sync::Arc<super::SharedLiveNodes>) {
+    pub fn share_live_nodes(&mut self, nodes: std::sync::Arc<super::SharedLiveNodes>) {
         self.live_nodes = LiveNodeCache::new(nodes);
     }
 
@@ -247,7 +247,7 @@ impl GraphMachine {
 
     /// The results of the transaction entries that were applied since the last call.
     #[doc(hidden)]
-    pub fn take_answers(&mut self) -> Vec<(Index, Answer)> {
+    pub fn take_transaction_results(&mut self) -> Vec<(Index, Answer)> {
         std::mem::take(&mut self.answers)
     }
 

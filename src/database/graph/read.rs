@@ -1,7 +1,7 @@
 //! Non-transactional reads of one group's graph, from the store or a view.
 //!
 //! An edge is stored with its source, whose generation is checked here. The target may be in another group, so the caller must check that
-//! [`EdgeEnds::target_generation`] is the target's [`living_generation`].
+//! [`EdgeEnds::target_generation`] is the target's [`live_generation_of`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -235,7 +235,7 @@ pub fn entity(view: &impl ReadView, group: GroupId, identity: Cid) -> Result<Opt
 ///
 /// # Errors
 /// If the store fails or holds a damaged row.
-pub fn living_generation(
+pub fn live_generation_of(
     view: &impl ReadView,
     group: GroupId,
     node: Cid,
@@ -244,7 +244,7 @@ pub fn living_generation(
     row.map_or(Ok(None), |row| Head::parse(&row).map(|head| head.living()))
 }
 
-/// Whether a generation that a node of this group has begun is still live. Cheaper than [`living_generation`].
+/// Whether a generation that a node of this group has begun is still live. Cheaper than [`live_generation_of`].
 ///
 /// # Errors
 /// If the store fails or holds a damaged row.
@@ -265,7 +265,7 @@ const SCAN_NODES_MIN: usize = 32;
 /// [`lives`] for several nodes. Usually few nodes were ever deleted, and then one scan of those replaces the lookups.
 #[cfg(any(feature = "node", test))]
 #[doc(hidden)]
-pub fn which_live(
+pub fn are_generations_live(
     view: &dyn ReadView,
     group: GroupId,
     wanted: &[(Cid, u64)],
@@ -365,7 +365,7 @@ pub fn out_edges(
     label: Option<&str>,
     page: &Page,
 ) -> Result<PageOf<EdgeRef>, StoreError> {
-    let Some(generation) = living_generation(view, group, node)? else {
+    let Some(generation) = live_generation_of(view, group, node)? else {
         return Ok(PageOf { items: Vec::new(), resume: None });
     };
     edges(view, group, OUT, Some((node, label)), page, |key, row| {
@@ -442,7 +442,7 @@ fn edges(
     Ok(PageOf { resume: found.resume.map(|key| within(key, old)), ..found })
 }
 
-/// All live entities of this group, in the order of their identities' digests. [`living_of_kind`] is much faster.
+/// All live entities of this group, in the order of their identities' digests. [`live_of_kind`] is much faster.
 ///
 /// # Errors
 /// If the store fails or holds a damaged row.
@@ -454,18 +454,18 @@ pub fn living(view: &impl ReadView, group: GroupId, page: &Page) -> Result<PageO
 ///
 /// # Errors
 /// If the store fails or holds a damaged row.
-pub fn living_of_kind(
+pub fn live_of_kind(
     view: &impl ReadView,
     group: GroupId,
     kind: Option<Kind>,
     page: &Page,
 ) -> Result<PageOf<Entity>, StoreError> {
-    marked_of_kind(view, group, kind, page, &mut BTreeMap::new())
+    live_with_marks(view, group, kind, page, &mut BTreeMap::new())
 }
 
-/// Like [`living_of_kind`], and collects the entities' non-empty marks.
+/// Like [`live_of_kind`], and collects the entities' non-empty marks.
 #[doc(hidden)]
-pub fn marked_of_kind(
+pub fn live_with_marks(
     view: &dyn ReadView,
     group: GroupId,
     kind: Option<Kind>,

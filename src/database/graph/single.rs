@@ -14,7 +14,7 @@ use crate::{
     mvcc::reader::MvccReader,
     operation::check_label,
     outcome::{decode_outcome, encode_outcome},
-    read::living_generation,
+    read::live_generation_of,
     rows::{self, INTENT, NODE},
     transaction::Intent,
 };
@@ -148,7 +148,7 @@ pub const UNDECIDED: Generation = Generation(u64::MAX);
 ///
 /// # Errors
 /// If the store fails or holds a damaged row.
-pub fn target_life(
+pub fn target_generation_at(
     view: &dyn ReadView,
     group: GroupId,
     node: Cid,
@@ -159,7 +159,7 @@ pub fn target_life(
     {
         return Ok(UNDECIDED);
     }
-    let now = living_generation(&view, group, node)?.unwrap_or(Generation::NONE);
+    let now = live_generation_of(&view, group, node)?.unwrap_or(Generation::NONE);
     if timestamp == Timestamp::ZERO || now == Generation::FIRST {
         return Ok(now);
     }

@@ -427,7 +427,7 @@ fn import_released<S: GraphStore>(
     reader: &mut impl Read,
 ) -> Result<(), ImportError> {
     let (group, staging_group) = (header.group, released::staging_group(header.group));
-    store.end_group(staging_group)?;
+    store.drop_group(staging_group)?;
     let digest = read_items(reader, staging_group, OF_ROWS, |items| {
         let mut batch = Batch::new();
         items.into_iter().for_each(|(key, value)| batch.insert(key, value));
@@ -435,7 +435,7 @@ fn import_released<S: GraphStore>(
     })?;
     let trial = released::convert(store, staging_group, group, &mut |_| Ok(()));
     if digest != header.digest || trial.as_ref().map(|sums| sums.released) != Ok(Some(digest)) {
-        store.end_group(staging_group)?;
+        store.drop_group(staging_group)?;
         return Err(match trial {
             Ok(_) | Err(StoreError::Damaged(_)) => ImportError::Damaged("its rows do not make a graph"),
             Err(error) => error.into(),
@@ -443,7 +443,7 @@ fn import_released<S: GraphStore>(
     }
     begin(store, group)?;
     let sums = released::convert(store, staging_group, group, &mut |batch| store.commit(batch))?;
-    store.end_group(staging_group)?;
+    store.drop_group(staging_group)?;
     let mut batch = Batch::new();
     batch.put(layout::key(group), layout::row(FeatureLevel::FIRST, sums).0);
     Ok(finish(store, &header, batch)?)
@@ -452,7 +452,7 @@ fn import_released<S: GraphStore>(
 /// Removes the old state. The applied position goes first, so a partial state is never taken for a complete one.
 fn begin<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     if !mutant!(SnapshotImportKeepsOldRows) {
-        store.end_group(group)?;
+        store.drop_group(group)?;
     }
     let mut batch = Batch::new();
     batch.put(rows::key(group, IMPORTING, &[]), Bytes::new());

@@ -239,7 +239,7 @@ impl PendingRead {
         let reader = match view.committing {
             Some(own) => Reader::Committing(own),
             None => Reader::Query {
-                is_impatient: transport
+                is_lock_expired: transport
                     .has_expired(holder.attempt, transport.elapsed().saturating_sub(*since)),
             },
         };
@@ -248,13 +248,13 @@ impl PendingRead {
                 return transport.finish(partition, holder.attempt, Some(at)).await.map(|()| true);
             }
             LockAction::Ignore | LockAction::Committed(_) => self.ignored.push(holder.attempt),
-            LockAction::LookAgain => self.rereads = true,
+            LockAction::Reread => self.rereads = true,
             LockAction::Wait => {
                 transport.pause().await;
                 return Ok(true);
             }
             LockAction::Remove => transport.abort(partition, holder).await?,
-            LockAction::GiveUp => return Err(conflict()),
+            LockAction::AbortReader => return Err(conflict()),
         }
         Ok(false)
     }

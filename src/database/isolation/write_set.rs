@@ -210,7 +210,7 @@ impl WriteSet {
     pub(crate) fn read(&mut self, found: &Found) {
         let before = self.bases.len();
         if before < self.bases_max {
-            self.rest_on(found);
+            self.keep_base(found);
             if self.memory.hold((self.bases.len() - before) * BASE_BYTES).is_err() {
                 self.bases_max = 0;
             }
@@ -224,7 +224,7 @@ impl WriteSet {
     }
 
     /// Keeps a base version that a change needs.
-    pub fn rest_on(&mut self, found: &Found) {
+    pub fn keep_base(&mut self, found: &Found) {
         if self.bases.insert(found.identity, found.into()).is_none() {
             self.keep_nulls(found.identity, &found.block);
         }
@@ -587,7 +587,7 @@ mod tests {
         assert_eq!(changes.base(&last), None);
         changes.delete_edge(RelationshipId(last));
         let edge = Edge { label: "L".to_owned(), source: [1; 32], target: [2; 32], target_generation: 1 };
-        changes.rest_on(&Found { edge: Some(edge), ..found(REMEMBERED) });
+        changes.keep_base(&Found { edge: Some(edge), ..found(REMEMBERED) });
         assert_eq!(changes.base(&last).map(|base| base.version), Some([7; 32]));
         let place = changes.edges[&last].place.as_ref().unwrap();
         assert_eq!((place.source, place.target, &*place.kind), ([1; 32], [2; 32], "L"));

@@ -34,7 +34,7 @@ impl Capacities {
             let held = state
                 .map
                 .partitions()
-                .filter(|group| !group.group.is_control() && group.living_at(*peer).is_some())
+                .filter(|group| !group.group.is_control() && group.hosted_at(*peer).is_some())
                 .count();
             capacity.stored_bytes.checked_div(held as u64)
         };
@@ -55,7 +55,11 @@ impl Capacities {
     /// The members with full disks, if a group has no quorum without them. They then keep running on their reserves, and their
     /// partitions accept no new data.
     #[must_use]
-    pub fn needed_though_full(&self, state: &MetaState, silent: &BTreeSet<PeerId>) -> BTreeSet<PeerId> {
+    pub fn full_disks_needed_for_quorum(
+        &self,
+        state: &MetaState,
+        silent: &BTreeSet<PeerId>,
+    ) -> BTreeSet<PeerId> {
         let is_full = |peer: &PeerId| {
             self.0.get(peer).is_some_and(|capacity| capacity.is_full) && !silent.contains(peer)
         };

@@ -46,7 +46,7 @@ impl GroupDescriptor {
 
     /// The replica on `peer`: a desired one, or a retired one that may still be in the group's configuration.
     #[must_use]
-    pub fn living_at(&self, peer: PeerId) -> Option<ReplicaId> {
+    pub fn hosted_at(&self, peer: PeerId) -> Option<ReplicaId> {
         self.places().find(|place| place.peer == peer).map(|place| place.replica)
     }
 
@@ -69,7 +69,7 @@ impl GroupDescriptor {
 
     /// Whether a configuration is the desired one. The check is cheap, because it runs repeatedly for every group.
     #[must_use]
-    pub fn is_made_of(&self, configuration: &Configuration) -> bool {
+    pub fn is_desired_configuration(&self, configuration: &Configuration) -> bool {
         let same = |places: &[ReplicaPlace], ids: &[ReplicaId]| {
             places.len() == ids.len() && places.iter().all(|place| ids.contains(&place.replica))
         };
@@ -222,7 +222,7 @@ impl PartitionMap {
     }
 
     /// Every replica on `peer`, in group order: the desired ones, and retired ones that may still be in a group's configuration.
-    pub fn living_at(&self, peer: PeerId) -> impl Iterator<Item = (GroupId, ReplicaId)> {
-        self.groups.iter().filter_map(move |group| Some((group.group, group.living_at(peer)?)))
+    pub fn hosted_at(&self, peer: PeerId) -> impl Iterator<Item = (GroupId, ReplicaId)> {
+        self.groups.iter().filter_map(move |group| Some((group.group, group.hosted_at(peer)?)))
     }
 }

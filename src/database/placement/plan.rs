@@ -161,7 +161,7 @@ impl<'a> Plan<'a> {
             let Some(next) = next else { continue };
             let lacks_room = |peer: &&PeerId| {
                 let arriving = moves.get(peer).map_or(1, |moves| MOVES_PER_NODE_MAX.min(moves + 1));
-                group.living_at(**peer).is_none() && !fits(**peer, arriving)
+                group.hosted_at(**peer).is_none() && !fits(**peer, arriving)
             };
             if !group.group.is_control()
                 && let Some(peer) = next.voters.iter().chain(&next.learners).find(lacks_room)
@@ -203,7 +203,7 @@ impl<'a> Plan<'a> {
                 let missing =
                     votes && !holds(&group.replicas, peer) || learns && !holds(&group.learners, peer);
                 outstanding.to_receive += u32::from(missing);
-                outstanding.to_give += u32::from(!votes && !learns && group.living_at(peer).is_some());
+                outstanding.to_give += u32::from(!votes && !learns && group.hosted_at(peer).is_some());
             }
         }
         outstanding

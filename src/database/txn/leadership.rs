@@ -21,7 +21,7 @@ impl TermReport {
     /// `None` if the replica may have forgotten a vote.
     #[must_use]
     pub fn of(replica: &Replica) -> Option<Self> {
-        replica.knows_its_votes().then(|| Self { replica: replica.id(), term: replica.role().term })
+        replica.has_intact_hard_state().then(|| Self { replica: replica.id(), term: replica.role().term })
     }
 }
 

@@ -8,7 +8,7 @@ pub enum Reader {
     /// A query, or a transaction before it commits.
     Query {
         /// The lock timeout has expired, or the node of the holder's coordinator is gone.
-        is_impatient: bool,
+        is_lock_expired: bool,
     },
     /// A transaction that holds locks itself, and is validating its read set.
     Committing(Attempt),
@@ -22,13 +22,13 @@ pub enum LockAction {
     /// The holder has committed at this timestamp: the intent is visible to readers above it.
     Committed(Timestamp),
     /// Reread the row linearizably, then check the transaction record at the primary again.
-    LookAgain,
+    Reread,
     /// The holder is undecided: wait.
     Wait,
     /// Abort the holder at its primary, resolve its intents here as the primary has decided, and read again.
     Remove,
     /// The holder is older: the reader aborts.
-    GiveUp,
+    AbortReader,
 }
 
 /// One reader's resolution of a lock. Lives as long as the read of that row.
@@ -63,7 +63,7 @@ impl LockResolver {
             }
             None => {
                 self.missing_record = Some(holder.attempt);
-                LockAction::LookAgain
+                LockAction::Reread
             }
             // The reader had its timestamp before it read the record, so the commit timestamp will be higher.
             Some(Record::Renewed { is_staging: true, .. }) if matches!(reader, Reader::Query { .. }) => {
@@ -71,9 +71,9 @@ impl LockResolver {
             }
             Some(Record::Undecided | Record::Renewed { .. }) => match reader {
                 Reader::Query { .. } if mutant!(UndecidedTakenForAborted) => LockAction::Ignore,
-                Reader::Query { is_impatient: false } => LockAction::Wait,
-                Reader::Committing(own) if holder.attempt < own => LockAction::GiveUp,
-                Reader::Query { is_impatient: true } | Reader::Committing(_) => LockAction::Remove,
+                Reader::Query { is_lock_expired: false } => LockAction::Wait,
+                Reader::Committing(own) if holder.attempt < own => LockAction::AbortReader,
+                Reader::Query { is_lock_expired: true } | Reader::Committing(_) => LockAction::Remove,
             },
         }
     }

@@ -179,13 +179,13 @@ impl<T> Oracle<T> {
     /// Issues one timestamp to all confirmed requesters. Their requests arrived before any later leader issued timestamps.
     #[must_use]
     pub fn answer(&mut self) -> Option<(Timestamp, Vec<T>)> {
-        self.answer_telling(|_| Requester::Leader).map(|(window, requesters)| (window.through, requesters))
+        self.answer_by_kind(|_| Requester::Leader).map(|(window, requesters)| (window.through, requesters))
     }
 
     /// Like [`Self::answer`], but serves at most one committer: call it again for the others. The issued timestamp is the upper bound
     /// of the returned window.
     #[must_use]
-    pub fn answer_telling(&mut self, kind: impl Fn(&T) -> Requester) -> Option<(LeaderWindow, Vec<T>)> {
+    pub fn answer_by_kind(&mut self, kind: impl Fn(&T) -> Requester) -> Option<(LeaderWindow, Vec<T>)> {
         if mutant!(OracleSkipsLeadershipCheck) {
             self.confirmed.append(&mut self.waiting);
         }

@@ -34,7 +34,7 @@ pub trait Rows {
     fn fits(&mut self, write: &Self::Write) -> Result<bool, Self::Error>;
 
     /// Whether a read would have the same result now, and finds no intent.
-    fn is_as_read(&mut self, read: &Self::Read) -> Result<bool, Self::Error>;
+    fn is_read_unchanged(&mut self, read: &Self::Read) -> Result<bool, Self::Error>;
 
     /// Checks reads at `since` against all later versions and against all intents.
     fn validate(&mut self, since: Timestamp, reads: &ReadKeys) -> Result<Validity, Self::Error>;
@@ -184,7 +184,7 @@ impl<W, R> Entry<W, R> {
 
     /// Whether the entry aborts or resolves a transaction other than `own`.
     #[must_use]
-    pub fn ends_another(&self, own: Attempt) -> bool {
+    pub fn resolves_other_transaction(&self, own: Attempt) -> bool {
         matches!(self, Self::Abort(attempt) | Self::Finish { attempt, .. } if *attempt != own)
     }
 }
@@ -258,7 +258,7 @@ pub fn apply<R: Rows>(
         }
         Entry::Transact { from, reads, writes } => {
             for read in &reads {
-                if !rows.is_as_read(read)? {
+                if !rows.is_read_unchanged(read)? {
                     return Ok(Outcome::Refused);
                 }
             }

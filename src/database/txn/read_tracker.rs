@@ -69,7 +69,7 @@ impl ReadTracker {
 
     /// Whether writes may be proposed. A partition that never had readers needs no timestamp for them.
     #[must_use]
-    pub fn takes_writes(&self) -> bool {
+    pub fn accepts_writes(&self) -> bool {
         (self.has_timestamp || self.had_readers == Some(false) || mutant!(NewLeaderSkipsTimestamp))
             && (self.fence.is_none() || mutant!(FencedLeaderAcceptsWrites))
     }
@@ -96,14 +96,14 @@ impl ReadTracker {
 
     /// Whether a leader that has applied its log up to `applied` admits readers. If not, retry soon.
     #[must_use]
-    pub fn takes_readers(&mut self, applied: Index) -> bool {
+    pub fn admits_readers(&mut self, applied: Index) -> bool {
         self.has_read_request = true;
         self.first_logged
             .is_some_and(|first_logged| first_logged <= applied || mutant!(ReadBeforeLeaderTimestamp))
     }
 
     /// Admits a reader. Any replica that has the leader's whole current log may serve it, once the leader has confirmed its leadership
-    /// for that whole time, or a [stable-leader window covers the reader](Self::is_vouched_for).
+    /// for that whole time, or a [stable-leader window covers the reader](Self::is_covered_by_window).
     pub fn admit(&mut self, timestamp: Timestamp) {
         self.floor = self.floor.max(timestamp);
         if mutant!(LeaderConfirmedWithoutQuorum) {
@@ -123,7 +123,7 @@ impl ReadTracker {
 
     /// Whether a reader needs no heartbeat round. This leader may have been deposed, but its successors write above the reader.
     #[must_use]
-    pub fn is_vouched_for(&self, timestamp: Timestamp, window: LeaderWindow) -> bool {
+    pub fn is_covered_by_window(&self, timestamp: Timestamp, window: LeaderWindow) -> bool {
         self.confirmed >= Some(window.after) && timestamp <= window.through
     }
 

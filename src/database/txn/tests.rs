@@ -122,20 +122,20 @@ fn a_single_partition_commit_takes_one_entry() {
 fn a_leader_writes_above_admitted_readers() {
     use kotoba_consensus::raft::Index;
     let mut read_tracker = ReadTracker::new(Index(4));
-    assert!(!read_tracker.takes_writes(), "the inherited log is not applied yet");
+    assert!(!read_tracker.accepts_writes(), "the inherited log is not applied yet");
     read_tracker.on_applied(Index(4), Timestamp(7));
     assert!(
-        !read_tracker.takes_writes() && read_tracker.needs_timestamp(),
+        !read_tracker.accepts_writes() && read_tracker.needs_timestamp(),
         "an earlier leader may have admitted readers"
     );
     read_tracker.on_timestamp(Timestamp(9));
     assert!(
-        read_tracker.takes_writes() && !read_tracker.takes_readers(Index(6)),
+        read_tracker.accepts_writes() && !read_tracker.admits_readers(Index(6)),
         "its timestamp is not in the log yet"
     );
     assert_eq!(read_tracker.before_write(), Some(Timestamp(9)));
     read_tracker.on_logged(Timestamp(9), Index(6));
-    assert!(!read_tracker.takes_readers(Index(5)) && read_tracker.takes_readers(Index(6)));
+    assert!(!read_tracker.admits_readers(Index(5)) && read_tracker.admits_readers(Index(6)));
     assert_eq!(read_tracker.before_write(), None);
     read_tracker.admit(Timestamp(12));
     assert_eq!(

@@ -101,7 +101,7 @@ impl<D: AppendDisk> Survivor<D> {
         snapshots: &mut D,
     ) -> Result<Index, StartError> {
         let log = self.log.groups.get(&id).ok_or(StartError::Config("the survivor has no such group"))?;
-        if self.writer.mend(id).is_none() {
+        if self.writer.begin_repair(id).is_none() {
             return Err(StartError::Config("the survivor's log is damaged; recover from another member"));
         }
         if !configurations(log).any(|members| members.is_member(replica) && !members.is_witness(replica)) {

@@ -18,7 +18,7 @@ use kotoba_rpc::{
     error::{ClusterError, Effect, ErrorCode},
     net::{
         credentials::{Caller, Credentials, Signature},
-        failure::{DeliveryState, how_far},
+        failure::{DeliveryState, delivery_state},
     },
     wire::{
         convert,
@@ -134,7 +134,7 @@ pub(super) struct Shared {
     owner: std::sync::Weak<()>,
     /// A task probes the nodes in the background.
     is_probing: AtomicBool,
-    takes_marks: AtomicBool,
+    supports_marks: AtomicBool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -198,7 +198,7 @@ impl Client {
             routes: Mutex::new(routes),
             refreshing,
             is_probing: AtomicBool::new(false),
-            takes_marks: AtomicBool::new(false),
+            supports_marks: AtomicBool::new(false),
         };
         Ok(Self { _owner: Some(owner), session: Arc::new(session), shared: Arc::new(shared) })
     }
@@ -275,7 +275,7 @@ impl Client {
         marks: Marks,
         partition: Option<PartitionId>,
     ) -> Result<(Receipt, Option<Change>), ClusterError> {
-        if !marks.is_empty() && !self.takes_marks().await? {
+        if !marks.is_empty() && !self.supports_marks().await? {
             return Err(no_marks());
         }
         self.write_marked(request_id, operation, marks, partition, v1::Consistency::Strong).await
@@ -283,13 +283,13 @@ impl Client {
 
     /// Whether all members support feature level 4. An older member would silently drop marks.
     #[doc(hidden)]
-    pub async fn takes_marks(&self) -> Result<bool, ClusterError> {
-        if self.shared.takes_marks.load(Ordering::Relaxed) {
+    pub async fn supports_marks(&self) -> Result<bool, ClusterError> {
+        if self.shared.supports_marks.load(Ordering::Relaxed) {
             return Ok(true);
         }
         let (status, needed) = (self.status().await?, kotoba_base::level::FeatureLevel::CATALOGUE.number());
         let all_support = status.nodes.iter().all(|node| node.feature_level >= needed);
-        self.shared.takes_marks.store(status.feature_level >= needed, Ordering::Relaxed);
+        self.shared.supports_marks.store(status.feature_level >= needed, Ordering::Relaxed);
         Ok(status.feature_level >= needed || all_support)
     }
 
@@ -529,9 +529,9 @@ impl Client {
     /// cannot have accepted a plaintext request.
     async fn failed(&self, call_kind: CallKind, status: &Status, address: &str) -> ClusterError {
         let error = call_kind.failure(status, address);
-        let never_taken = match how_far(status) {
+        let never_taken = match delivery_state(status) {
             DeliveryState::ClosedBeforeSending => true,
-            DeliveryState::PerhapsSent => {
+            DeliveryState::MaybeSent => {
                 let channels = &self.shared.channels;
                 status.source().is_some() && (!channels.is_secure() || channels.may_be_refused(address))
             }

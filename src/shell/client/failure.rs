@@ -3,7 +3,7 @@
 use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::{
     error::{ClusterError, DISKS_FULL, Effect, ErrorCode, Retry, perhaps_done},
-    net::failure::{DeliveryState, from_status, how_far},
+    net::failure::{DeliveryState, delivery_state, from_status},
     wire::{convert::operation_from_wire, errors::CODE_KEY},
 };
 use tonic::Status;
@@ -21,7 +21,7 @@ impl CallKind {
     /// The error behind a failed call of this kind.
     pub(super) fn failure(self, status: &Status, address: &str) -> ClusterError {
         let error = from_status(status, address);
-        let is_sent = how_far(status) == DeliveryState::PerhapsSent;
+        let is_sent = delivery_state(status) == DeliveryState::MaybeSent;
         if self == Self::Write && is_sent && !status.metadata().contains_key(CODE_KEY) {
             return perhaps_done(error);
         }
@@ -206,11 +206,11 @@ mod tests {
     fn a_refused_connection_means_nothing_was_sent() {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         let status = Status::from_error(Box::new(ConnectError(refused.into())));
-        assert_eq!(how_far(&status), DeliveryState::NoConnection);
+        assert_eq!(delivery_state(&status), DeliveryState::NoConnection);
         assert_eq!(from_status(&status, "h:1").code(), ErrorCode::Unavailable);
         let broken = io::Error::new(io::ErrorKind::InvalidData, "invalid peer certificate");
         let status = Status::from_error(Box::new(ConnectError(broken.into())));
-        assert_eq!(how_far(&status), DeliveryState::NoSecureConnection);
+        assert_eq!(delivery_state(&status), DeliveryState::NoSecureConnection);
         assert_eq!(from_status(&status, "h:1").code(), ErrorCode::Tls);
         // A status from a node says nothing about the connection.
         assert_eq!(from_status(&Status::cancelled("gone"), "h:1").code(), ErrorCode::UnknownOutcome);

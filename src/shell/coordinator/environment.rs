@@ -80,7 +80,7 @@ impl Environment for TransactionManager {
                 && handle
                     .meta()
                     .followers()
-                    .all(|peer| peer == handle.shared.peer || peers.can_do(peer, level))
+                    .all(|peer| peer == handle.shared.peer || peers.supports_level(peer, level))
     }
 
     fn latest_projection(&self) -> Option<Arc<ProjectionSnapshot>> {

@@ -67,7 +67,7 @@ pub fn decode_read_response(bytes: &[u8]) -> Option<DecodedMessage> {
 
 /// Decodes a remote request.
 #[must_use]
-pub fn decode_errand(bytes: &[u8]) -> Option<DecodedMessage> {
+pub fn decode_remote_request(bytes: &[u8]) -> Option<DecodedMessage> {
     let (request, message) = decode(bytes)?;
     let RemoteRequest::Apply(apply) = request else { return Some(message) };
     Some(DecodedMessage { values: apply.parameters.into_values()?, fragment: Some(apply.text), ..message })

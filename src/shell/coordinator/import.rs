@@ -118,7 +118,7 @@ impl TransactionManager {
         }
     }
 
-    /// The [generation](kotoba_graph::single::target_life) of each target, with one request to each partition.
+    /// The [generation](kotoba_graph::single::target_generation_at) of each target, with one request to each partition.
     async fn generations(&self, targets: Vec<(Target, Timestamp)>) -> Result<Vec<u64>, ClusterError> {
         let mut by_partition = BTreeMap::<PartitionId, Vec<(Cid, u64)>>::new();
         targets.iter().for_each(|(target, at)| {

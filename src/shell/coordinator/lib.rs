@@ -282,7 +282,7 @@ impl TransactionManager {
     fn spawn_tasks(self: &Arc<Self>, index_directory: Option<IndexDirectory>) {
         let (handle, weak) = (&self.router.handle, || Arc::downgrade(self));
         let database = || Arc::clone(&handle.database);
-        let wanted = handle.layout.take_timestamps_wanted().expect("a layout has one manager on a node");
+        let wanted = handle.layout.take_timestamp_requests().expect("a layout has one manager on a node");
         handle.spawn_for(
             Lifetime::Layout,
             Box::pin(timestamp::client::provide(Arc::downgrade(&self.timestamps), wanted)),

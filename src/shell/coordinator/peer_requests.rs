@@ -75,7 +75,7 @@ impl TransactionManager {
     }
 
     /// Serves another node's gRPC request for a timestamp.
-    pub fn answer_draw(
+    pub fn serve_timestamp_request(
         &self,
         request: Request<v1::DrawRequest>,
     ) -> BoxFuture<'_, Result<Response<v1::DrawResponse>, ClusterError>> {
@@ -92,11 +92,11 @@ impl TransactionManager {
     }
 
     /// Serves another node's change of a register.
-    pub fn answer_set(
+    pub fn serve_set_register(
         &self,
         request: v1::SetRegisterRequest,
     ) -> BoxFuture<'_, Result<v1::SetRegisterResponse, ClusterError>> {
-        self.registers.answer_set(request)
+        self.registers.serve_set_register(request)
     }
 
     async fn answer_within(

@@ -145,7 +145,7 @@ impl<S: GraphStore> DiskState<S> {
             (copy, stored) => stored.map(|stored| copy.into_iter().chain(stored).max_by_key(epoch)),
         };
         let known = stored_meta()?;
-        let living = known.as_ref().unwrap_or(&first).state().map.living_at(membership.peer);
+        let living = known.as_ref().unwrap_or(&first).state().map.hosted_at(membership.peer);
         let living = living.map(|(group, _)| group).insert_all();
         let (mut writer, mut recovery) = WalWriter::open_with(disk, options, &living)?;
         if !first_state::is_marked(data_dir)? {
@@ -156,7 +156,7 @@ impl<S: GraphStore> DiskState<S> {
         }
         watcher::recovered(&recovery);
         finish_installs(&store, &recovery, &data_dir.join("snapshots"))?;
-        let begun = first.state().map.living_at(membership.peer).insert_all();
+        let begun = first.state().map.hosted_at(membership.peer).insert_all();
         // A node that has just joined was given a state that its own replica may not have reached.
         let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
         let last = stored_meta()?.filter(is_as_late);

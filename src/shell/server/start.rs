@@ -25,7 +25,7 @@ use kotoba_node::{
     launch::{Directory, LaunchContext, Loader, Replicas},
     peers::{LocalHello, PeerServer, Peers},
     queue::{Pace, Queue, QueueSettings},
-    writes::OwnSession,
+    writes::NodeSession,
 };
 use kotoba_placement::{Incarnation, NodeId};
 use kotoba_rpc::{
@@ -466,7 +466,8 @@ impl Startup {
         if let Some(member) = loaded.meta().members.get(&membership.peer) {
             // Probe the node's previous address, where a copy of this directory may be running.
             let (plan, hello, known) = (&self.plan, &self.hello, [member.address.as_str()]);
-            bootstrap::come_back(&self.identity, &membership, plan, hello, &self.connector(), known).await?;
+            bootstrap::verify_membership(&self.identity, &membership, plan, hello, &self.connector(), known)
+                .await?;
         }
         let replicas = loaded.launch(LaunchContext {
             data_dir: &self.config.data_dir,
@@ -494,7 +495,7 @@ impl Startup {
             disk_reserve_bytes: tuning.log.disk_reserve_bytes,
             pace: pace(&self.config.replication),
         };
-        let own_session = Arc::new(OwnSession::default());
+        let own_session = Arc::new(NodeSession::default());
         let queue = Queue::start(settings, Arc::clone(&router), Arc::clone(&own_session));
         let budget = Budget::of_process(&self.config.limits);
         // In a cluster one CPU is left to replication.

@@ -506,7 +506,7 @@ impl Overseen {
         let verdict = verdict.map_or(Ok(()), |durable| promise::sent(group, message, durable));
         self.judge(verdict);
         let leads = match &message.body {
-            Body::Append(append) => !append.gives_back(),
+            Body::Append(append) => !append.is_repair_response(),
             body => matches!(body, Body::Heartbeat(_)),
         };
         if leads {

@@ -11,8 +11,8 @@ use kotoba_db_cluster::{
     graph,
     raft::{GroupId, Index},
     storage::graph_store::{
-        Batch, GraphStore, KeyRange, Order, Persisting, ReadView, RedbStore, RedbView, StoreError,
-        StoreFigures, Visitor,
+        Batch, GraphStore, KeyRange, Order, PersistProgress, ReadView, RedbStore, RedbView, StoreError,
+        StoreMetrics, Visitor,
     },
 };
 use madsim::plugin::{node, simulator};
@@ -62,7 +62,7 @@ pub(super) struct AuditedStore {
 
 #[derive(Default)]
 struct Flushes {
-    progress: Persisting,
+    progress: PersistProgress,
     requests: u64,
     waits_for_room: bool,
     /// What the flush in progress covers.
@@ -158,8 +158,8 @@ impl GraphStore for AuditedStore {
         self.store.commit(batch).inspect(|()| self.weigh())
     }
 
-    fn figures(&self) -> StoreFigures {
-        let mut figures = StoreFigures::default();
+    fn figures(&self) -> StoreMetrics {
+        let mut figures = StoreMetrics::default();
         figures.disk_bytes = simulator::<Disks>().stored(node());
         figures
     }
@@ -181,7 +181,7 @@ impl GraphStore for AuditedStore {
         self.flushes().waits_for_room && simulator::<Disks>().is_log_full(node())
     }
 
-    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+    fn begin_persist(&self, all: bool) -> Result<PersistProgress, StoreError> {
         let Some(every) = self.flush_every else { return self.persist().map(|()| self.flushes().progress) };
         let mut flushes = self.flushes();
         if let Some(pending) = flushes.pending.take() {

@@ -167,7 +167,7 @@ fn is_leader(waiter: &Waiter) -> bool {
 }
 
 fn issue(oracle: &mut Oracle<Waiter>, highest: &mut Timestamp) {
-    while let Some((window, waiters)) = oracle.answer_telling(|waiter| waiter.requester) {
+    while let Some((window, waiters)) = oracle.answer_by_kind(|waiter| waiter.requester) {
         *highest = window.through.max(*highest);
         waiters.iter().for_each(|waiter| waiter.answer.set(Some(window)));
     }

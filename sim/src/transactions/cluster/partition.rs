@@ -8,7 +8,7 @@ use kotoba_db_cluster::{
         digest::full_digest,
         mvcc::ReadRequest,
         read::{self, Detail, EdgeEnds},
-        transaction::{Left, advance_bytes, left_of, with_advance},
+        transaction::{Left, advance_bytes, transaction_leftovers, with_advance},
     },
     raft::{GroupId, Index, Term},
     txn::{ReadTracker, Timestamp, WriteScope},
@@ -98,8 +98,8 @@ impl Leader {
         Self { term, replica, read_tracker: ReadTracker::new(inherited), first: last + 1, last, applied: 0 }
     }
 
-    pub(crate) fn takes_readers(&mut self) -> bool {
-        self.read_tracker.takes_readers(Index(self.applied as u64))
+    pub(crate) fn admits_readers(&mut self) -> bool {
+        self.read_tracker.admits_readers(Index(self.applied as u64))
     }
 }
 
@@ -147,7 +147,7 @@ impl Partition {
 
     /// The transaction records and lock holders in the committed state.
     pub(crate) fn leftovers(&self) -> Left {
-        intact(left_of(&self.baseline.store, self.baseline.group))
+        intact(transaction_leftovers(&self.baseline.store, self.baseline.group))
     }
 
     pub(crate) fn ends(&self, edge: Cid) -> Option<EdgeEnds> {
@@ -158,7 +158,7 @@ impl Partition {
     }
 
     pub(crate) fn propose(&mut self, proposal: &Proposal, sequence: u64) -> Option<Slot> {
-        self.leader.read_tracker.takes_writes().then(|| {
+        self.leader.read_tracker.accepts_writes().then(|| {
             let Proposal { mut payload, purpose, name, .. } = proposal.clone();
             let has_prefix = self.replicas[self.leader.replica].machine.level() == FeatureLevel::CURRENT;
             match self.leader.read_tracker.before_write().filter(|_| has_prefix) {

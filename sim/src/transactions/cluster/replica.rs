@@ -9,7 +9,7 @@ use kotoba_db_cluster::{
         mvcc::{Quota, ReadOp, ReadRequest, ReadResponse, Until, look},
         single::Report,
         snapshot,
-        transaction::{Answer, ReadScope, left_of},
+        transaction::{Answer, ReadScope, transaction_leftovers},
         watch::{CachedTable, CachingStore},
     },
     raft::{GroupId, Index, Position, Term},
@@ -50,7 +50,7 @@ impl Replica {
 
     pub(super) fn apply(&mut self, batch: &[(Index, Term, &[u8])]) -> Vec<Response> {
         let effects = intact(self.machine.apply_batch(&self.store, batch));
-        let mut answers = self.machine.take_answers().into_iter().peekable();
+        let mut answers = self.machine.take_transaction_results().into_iter().peekable();
         let mut reports = self.machine.take_reports();
         let response = |(index, effect)| match effect {
             Effect::Operation(outcome) => {
@@ -117,7 +117,8 @@ impl Replica {
                 page.found.retain(|_| !matches!(request.question, ReadOp::Names { .. }));
                 Some(page)
             };
-            let (page, left) = (result(look(&store, group, &request)), intact(left_of(&store, group)));
+            let (page, left) =
+                (result(look(&store, group, &request)), intact(transaction_leftovers(&store, group)));
             assert_eq!(
                 result(serve(&store, group, &request, Quota::UNLIMITED)),
                 page,

@@ -15,13 +15,13 @@ pub(super) async fn admit(sim: &Sim, partition: usize, window: LeaderWindow) -> 
             world.fault(Topic::Stale, 300) || world.time < world.partitions[partition].stale_route_until;
         let state = &mut world.partitions[partition];
         let leader = state.deposed.as_mut().filter(|_| is_route_stale).unwrap_or(&mut state.leader);
-        if !leader.takes_readers() {
+        if !leader.admits_readers() {
             return None;
         }
-        let is_vouched_for =
-            leader.read_tracker.is_vouched_for(timestamp, window) || mutant!(DeposedLeaderAdmitsReaders);
+        let is_covered_by_window = leader.read_tracker.is_covered_by_window(timestamp, window)
+            || mutant!(DeposedLeaderAdmitsReaders);
         leader.read_tracker.admit(timestamp);
-        is_vouched_for.then_some((leader.last, leader.term))
+        is_covered_by_window.then_some((leader.last, leader.term))
     });
     match vouched {
         Some((index, term)) => complete(sim, Admission { partition, timestamp, index }, term).await,
@@ -34,7 +34,7 @@ pub(super) async fn admit_confirmed(sim: &Sim, partition: usize, timestamp: Time
     loop {
         let admitting = sim.until(|world| {
             let leader = &mut world.partitions[partition].leader;
-            leader.takes_readers().then(|| {
+            leader.admits_readers().then(|| {
                 leader.read_tracker.admit(timestamp);
                 (leader.last, leader.term)
             })

@@ -146,7 +146,7 @@ impl Commit {
                 |remote| remote == primary || reads.partitions().map(partition_of).any(|read| read == remote);
             let read_tracker = &world.partitions[primary].leader.read_tracker;
             if world.remote.is_some_and(|remote| !mutant!(SingleNodeIgnoresRemoteLeader) || is_used(remote))
-                || !read_tracker.takes_writes()
+                || !read_tracker.accepts_writes()
             {
                 return None;
             }

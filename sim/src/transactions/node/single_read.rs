@@ -3,7 +3,7 @@
 use kotoba_db_cluster::{
     graph::{
         Cid, Generation, read,
-        single::{UNDECIDED, target_life},
+        single::{UNDECIDED, target_generation_at},
         transaction::ReadScope,
     },
     txn::{Record, Timestamp},
@@ -29,11 +29,12 @@ pub(crate) async fn version(sim: &Sim, session: &Session, entity: Cid) -> Option
     version
 }
 
-/// The generation of an edge's target, as [`target_life`] defines it. Waits while a transaction is deleting the node.
+/// The generation of an edge's target, as [`target_generation_at`] defines it. Waits while a transaction is deleting the node.
 pub(crate) async fn generation(sim: &Sim, session: &Session, node: Cid, at: Timestamp) -> Generation {
     loop {
-        let (begun, get) =
-            (sim.now(), |replica: &Replica| intact(target_life(&replica.store, replica.group, node, at)));
+        let (begun, get) = (sim.now(), |replica: &Replica| {
+            intact(target_generation_at(&replica.store, replica.group, node, at))
+        });
         let generation = strong(sim, session, node, ReadScope::Lives(&[node]), get).await;
         if generation != UNDECIDED {
             if at == Timestamp::ZERO {

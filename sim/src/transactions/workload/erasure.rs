@@ -97,7 +97,7 @@ fn present(client: &Client, node: Cid) -> BTreeMap<Cid, (Detail, Properties)> {
         let replica = &partition.replicas[partition.leader.replica];
         let (mut page, mut entities) = (Page::first(1_000), BTreeMap::new());
         loop {
-            let found = intact(read::living_of_kind(&replica.store, replica.group, None, &page));
+            let found = intact(read::live_of_kind(&replica.store, replica.group, None, &page));
             entities.extend(
                 found.items.into_iter().map(|entity| (entity.cid, (entity.detail, entity.properties))),
             );

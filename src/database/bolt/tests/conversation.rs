@@ -290,7 +290,7 @@ fn the_memory_of_a_connection_is_bounded() {
     let long = text(&"x".repeat(100));
     let limits = Limits {
         message_bytes_max: 90,
-        stranger_bytes_max: 60,
+        unauthenticated_bytes_max: 60,
         waiting_max: 2,
         value_bytes_max: 10_000,
         depth_max: 3,

@@ -139,7 +139,7 @@ fn pages_of_the_first_level_go_on_where_release_0_1_would() {
     let mut bench = busy_bench(FeatureLevel::FIRST);
     let page = |bench: &Bench, after: Option<Vec<u8>>| {
         let page = read::Page { after, ..read::Page::first(97) };
-        read::living_of_kind(&bench.store, GROUP, None, &page).unwrap()
+        read::live_of_kind(&bench.store, GROUP, None, &page).unwrap()
     };
     let first = page(&bench, None);
     let last = first.items.last().expect("a full page").cid;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::*;
 use crate::read::{
     self, Detail, EdgeRef, Page, PageOf, block, by_property, contains, edges_by_label, edges_with_label,
-    entity, in_edges, living, living_generation, locate, out_edges,
+    entity, in_edges, live_generation_of, living, locate, out_edges,
 };
 
 use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
@@ -62,7 +62,7 @@ fn a_deleted_node_takes_its_edges_along_for_good() {
     // Re-creating the node does not revive its edges.
     bench.ok(create_node("a"));
     assert_eq!(visible(&bench), (0, 0, 0, 2, true));
-    assert_eq!(living_generation(&bench.store, GROUP, a).unwrap(), Some(Generation(2)));
+    assert_eq!(live_generation_of(&bench.store, GROUP, a).unwrap(), Some(Generation(2)));
     // An edge of the new generation is another edge.
     let other = bench.ok(create_edge(a, "l", b, 1)).cid;
     assert_ne!(other, edge);
@@ -71,8 +71,8 @@ fn a_deleted_node_takes_its_edges_along_for_good() {
     bench.ok(GraphOperation::DeleteNode { cid: b });
     let found = out_edges(&bench.store, GROUP, a, None, &all()).unwrap().items;
     assert_eq!(found[0].ends.target_generation, Generation(1));
-    assert_eq!(living_generation(&bench.store, GROUP, b).unwrap(), None);
-    assert_eq!(living_generation(&bench.store, GROUP, other).unwrap(), None, "an edge is no node");
+    assert_eq!(live_generation_of(&bench.store, GROUP, b).unwrap(), None);
+    assert_eq!(live_generation_of(&bench.store, GROUP, other).unwrap(), None, "an edge is no node");
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn a_search_does_no_lookups_for_rows_that_do_not_match() {
     // The level is looked up, once.
     assert_eq!(found, (1, 1, 2));
     // The ended generations are scanned alongside the edges.
-    let found = reads(&|view| read::living_of_kind(view, GROUP, None, &all()).unwrap().items.len());
+    let found = reads(&|view| read::live_of_kind(view, GROUP, None, &all()).unwrap().items.len());
     assert_eq!(found, (999, 1, 3));
     // The count does not depend on the node's degree.
     let of_node = |view: &Counted| out_edges(view, GROUP, nodes[7], None, &all()).unwrap().items.len();
@@ -242,10 +242,10 @@ fn liveness_checks_need_no_lookups_while_few_nodes_were_deleted() {
     for (ended, &cid) in nodes.iter().enumerate() {
         let view = Counted { store: bench.store.clone(), ..Counted::default() };
         let goes_on = |&(node, generation)| {
-            living_generation(&bench.store, GROUP, node) == Ok(Some(Generation(generation)))
+            live_generation_of(&bench.store, GROUP, node) == Ok(Some(Generation(generation)))
         };
         let expected: Vec<_> = wanted.iter().map(goes_on).collect();
-        assert_eq!(read::which_live(&view, GROUP, &wanted).unwrap(), expected);
+        assert_eq!(read::are_generations_live(&view, GROUP, &wanted).unwrap(), expected);
         assert_eq!((view.scans.get(), view.gets.get()), (1, if ended <= wanted.len() { 0 } else { 40 }));
         bench.ok(GraphOperation::DeleteNode { cid });
         if ended % 2 == 0 {
@@ -272,7 +272,7 @@ fn many_deletions_give_empty_pages_that_go_on() {
             let page = Page { after, examine: 50, ..all() };
             let page = match is_search {
                 true => by_property(&view, GROUP, "name", &Value::from("77"), &page).unwrap(),
-                false => read::living_of_kind(&view, GROUP, None, &page).unwrap(),
+                false => read::live_of_kind(&view, GROUP, None, &page).unwrap(),
             };
             assert!(page.items.is_empty() && view.gets.get() <= 1, "{page:?}, {:?}", view.gets);
             (pages, after) = (pages + 1, page.resume);

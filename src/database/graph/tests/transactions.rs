@@ -35,7 +35,7 @@ impl Partition {
         let payload = entry_bytes("coordinator", RequestId(request), RequestId(0), entry);
         assert_eq!(self.bench.apply(&[(index, Term(1), &payload)]), [(index, Effect::Nothing)]);
         self.bench.check_digest();
-        match self.bench.machine.take_answers()[..] {
+        match self.bench.machine.take_transaction_results()[..] {
             [(at, answer)] if at == index => answer,
             ref other => panic!("one answer expected, not {other:?}"),
         }

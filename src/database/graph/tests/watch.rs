@@ -7,7 +7,7 @@ use kotoba_txn::{Attempt, Holder, Timestamp};
 use super::*;
 use crate::{
     mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, brief, look},
-    transaction::{Entry, Left, RowKey, Write, entry_bytes, left_of},
+    transaction::{Entry, Left, RowKey, Write, entry_bytes, transaction_leftovers},
     watch::{CacheLoad, CachedTable, CachingStore},
 };
 
@@ -137,7 +137,7 @@ proptest! {
         let (mut history, questions) = (History::at_level(level), questions());
         for (timestamp, (what, is_edge, a, b, x)) in (1..).zip(steps) {
             let before: Vec<_> = questions.iter().map(|question| history.plain(question, timestamp)).collect();
-            let was_locked = !left_of(&history.store, GROUP).unwrap().1.is_empty();
+            let was_locked = !transaction_leftovers(&history.store, GROUP).unwrap().1.is_empty();
             history.step(timestamp, what, history.write(is_edge, a, b, x));
             if timestamp <= unwatched {
                 continue;
@@ -147,7 +147,7 @@ proptest! {
                 prop_assert!(matches!(history.store.cache(GROUP, table, 1 << 20), Ok(CacheLoad::Done(_))));
             }
             let is_unchanged = history.store.is_unchanged(GROUP, Timestamp(timestamp)).unwrap();
-            prop_assert_eq!(history.store.left(GROUP), left_of(&history.store, GROUP));
+            prop_assert_eq!(history.store.left(GROUP), transaction_leftovers(&history.store, GROUP));
             prop_assert!(is_unchanged || history.machine.clock().0 >= timestamp || !history.store.left(GROUP).unwrap().1.is_empty());
             for (question, before) in questions.iter().zip(before) {
                 for reader in [timestamp + 1, timestamp / 2] {
@@ -216,7 +216,7 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     (1..=2).for_each(|timestamp| history.step(timestamp, 3, history.write(false, 0, 0, 1)));
     assert_eq!(lacks(&history), [false, true]);
     assert_eq!(history.store.left(GROUP), Ok(Left::default()));
-    history.store.end_group(GROUP).unwrap();
+    history.store.drop_group(GROUP).unwrap();
     assert!(history.store.left(GROUP).is_err());
     assert_eq!(lacks(&history), [false, false]);
     assert!(history.store.look(GROUP, &history.request(&having(2), 3).borrowed(), Quota::UNLIMITED).is_err());

@@ -230,7 +230,7 @@ impl txn::Rows for Applying<'_> {
         })
     }
 
-    fn is_as_read(&mut self, read: &Seen) -> Result<bool, StoreError> {
+    fn is_read_unchanged(&mut self, read: &Seen) -> Result<bool, StoreError> {
         let version = self.current(&read.place)?.map(|current| *current.version().digest());
         Ok(version == read.version
             && (mutant!(OnePhaseIgnoresReadIntents)

@@ -21,7 +21,7 @@ use crate::{
 
 /// Encodes a result for the node that proposed the entry.
 #[must_use]
-pub fn answer_bytes(answer: &Answer) -> Bytes {
+pub fn encode_answer(answer: &Answer) -> Bytes {
     let (code, outcome) = match answer {
         Ok(outcome) => (0, Some(outcome)),
         Err(error) => (error.code(), None),

@@ -42,11 +42,11 @@ pub type Left = (Vec<(Attempt, Record)>, BTreeSet<Holder>);
 ///
 /// # Errors
 /// If the store fails or a row is damaged.
-pub fn left_of(view: &dyn ReadView, group: GroupId) -> Result<Left, StoreError> {
+pub fn transaction_leftovers(view: &dyn ReadView, group: GroupId) -> Result<Left, StoreError> {
     left_from(view, group, None)
 }
 
-/// [`left_of`], with the [`FirstLocks`] if they are known.
+/// [`transaction_leftovers`], with the [`FirstLocks`] if they are known.
 pub(crate) fn left_from(
     view: &dyn ReadView,
     group: GroupId,

@@ -28,8 +28,8 @@ pub(crate) use self::{
     },
 };
 pub use self::{
-    codec::{advance_bytes, answer_bytes, entry_bytes, parse_answer, with_advance, without_advance},
-    locks::{Left, ReadScope, left_of},
+    codec::{advance_bytes, encode_answer, entry_bytes, parse_answer, with_advance, without_advance},
+    locks::{Left, ReadScope, transaction_leftovers},
 };
 use crate::{
     Block, Cid, Generation,

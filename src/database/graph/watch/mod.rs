@@ -23,7 +23,7 @@ use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, GroupMap, Index};
 use kotoba_placement::database::LayoutId;
 use kotoba_store::graph_store::{
-    Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
+    Batch, Change, GraphStore, KeyRange, Order, PersistProgress, ReadView, StoreError, StoreMetrics, Visitor,
 };
 use kotoba_txn::{self as txn, Attempt, Holder, Timestamp};
 
@@ -556,7 +556,7 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         self.store.try_persist()
     }
 
-    fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
+    fn drop_group(&self, group: GroupId) -> Result<(), StoreError> {
         let state = self.group_state(group);
         {
             let mut state = lock(&state);
@@ -564,12 +564,12 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
             state.lock_changes += 1;
             state.watch = None;
         }
-        let ended = self.store.end_group(group);
+        let ended = self.store.drop_group(group);
         lock(&state).batches_in_flight -= 1;
         ended
     }
 
-    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+    fn begin_persist(&self, all: bool) -> Result<PersistProgress, StoreError> {
         self.store.begin_persist(all)
     }
 
@@ -581,7 +581,7 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         self.store.is_full()
     }
 
-    fn figures(&self) -> StoreFigures {
+    fn figures(&self) -> StoreMetrics {
         self.store.figures()
     }
 }

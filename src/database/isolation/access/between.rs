@@ -104,7 +104,7 @@ impl Transaction {
                 .is_some_and(|edge| pairs.binary_search(&[edge.source, edge.target].map(NodeId)).is_ok())
         };
         responses.iter_mut().for_each(|response| response.found.retain(is_wanted));
-        let (found, mut memory) = (self.with_living_targets(responses).await?, self.page_memory());
+        let (found, mut memory) = (self.with_live_targets(responses).await?, self.page_memory());
         found
             .iter()
             .map(|found| Ok(self.write_set.edge(memory.relationship(found)?)))

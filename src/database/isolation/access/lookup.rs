@@ -143,13 +143,13 @@ impl Transaction {
         for requests in rounds.into_iter().filter(|requests| !requests.is_empty()) {
             let answers = self.ask(requests).await?;
             memory.add_answers(&answers)?;
-            found.extend(self.with_living_targets(answers).await?);
+            found.extend(self.with_live_targets(answers).await?);
         }
         Ok(found)
     }
 
     /// The edges in the responses whose targets are live, in the generation that the edge belongs to.
-    pub async fn with_living_targets(
+    pub async fn with_live_targets(
         &mut self,
         answers: Vec<ReadResponse>,
     ) -> Result<Vec<Found>, ClusterError> {

@@ -43,7 +43,7 @@ impl Transaction {
         while !requests.is_empty() {
             let responses = self.ask(requests.clone()).await?;
             // A single write deletes a node without its incoming edges, which other partitions still have.
-            let live = self.with_living_targets(responses.clone()).await?;
+            let live = self.with_live_targets(responses.clone()).await?;
             let live: HashSet<_> = live.into_iter().map(|edge| edge.identity).collect();
             for (request, response) in requests.iter().zip(&responses) {
                 let mut own = response.names.clone();
@@ -70,7 +70,7 @@ impl Transaction {
             let (responses, mut memory) = (self.ask(requests.clone()).await?, self.page_memory());
             memory.add_answers(&responses)?;
             requests = rest_of(requests, &responses);
-            for found in self.with_living_targets(responses).await? {
+            for found in self.with_live_targets(responses).await? {
                 let edge = memory.relationship(&found)?;
                 seen.labels.extend(unseen.labels.take(&*edge.kind));
                 seen.properties

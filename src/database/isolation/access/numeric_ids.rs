@@ -210,7 +210,7 @@ impl Transaction {
                 .flat_map(|response| response.found)
                 .filter(|found| !found.deleted)
                 .collect()),
-            EntityKind::Relationship => self.with_living_targets(responses).await,
+            EntityKind::Relationship => self.with_live_targets(responses).await,
         }
     }
 }

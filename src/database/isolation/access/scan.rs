@@ -188,7 +188,7 @@ impl Transaction {
             rest.into_resume(parts.into_iter().zip(answers.iter_mut().map(|answer| answer.resume.take())));
         let (mut items, mut memory) = (Vec::new(), self.page_memory());
         memory.add_answers(&answers)?;
-        for found in self.with_living_targets(answers).await? {
+        for found in self.with_live_targets(answers).await? {
             items.extend(self.write_set.edge(memory.relationship(&found)?));
         }
 

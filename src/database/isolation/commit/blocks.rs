@@ -106,7 +106,7 @@ impl Transaction {
         let unknown: BTreeSet<Identity> =
             nodes.iter().filter(|node| !is_known(self, node)).map(|node| node.0).collect();
         if !unknown.is_empty() {
-            self.living(unknown).await?.iter().for_each(|found| self.write_set.rest_on(found));
+            self.living(unknown).await?.iter().for_each(|found| self.write_set.keep_base(found));
         }
         let mut generations = [Generation::FIRST; 2];
         for (generation, node) in generations.iter_mut().zip(nodes) {
@@ -180,13 +180,13 @@ impl Transaction {
             self.living(nodes.iter().copied().collect())
                 .await?
                 .iter()
-                .for_each(|found| self.write_set.rest_on(found));
+                .for_each(|found| self.write_set.keep_base(found));
         }
         for edges in edges.chunks(8 * bound!(NAMED_MAX)) {
             self.edges(edges.iter().copied().collect())
                 .await?
                 .iter()
-                .for_each(|found| self.write_set.rest_on(found));
+                .for_each(|found| self.write_set.keep_base(found));
         }
         Ok(())
     }

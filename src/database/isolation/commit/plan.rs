@@ -110,7 +110,7 @@ impl CommitRules {
 
     /// What an entry may change. Another transaction's intents can be anything.
     pub fn scope_of(&self, entry: &Entry) -> WriteScope {
-        if entry.ends_another(self.attempt()) { WriteScope::All } else { self.scope }
+        if entry.resolves_other_transaction(self.attempt()) { WriteScope::All } else { self.scope }
     }
 
     /// Whether the read set still holds at the reader's timestamp, in all partitions but the `skipped` one.

@@ -78,7 +78,7 @@ impl Transaction {
             if *kind == EntityKind::Relationship {
                 let edges =
                     Vec::from_iter(all_edges.iter().filter(|edge| edge.kind == constraint.label).cloned());
-                let breaches = Box::pin(self.edge_breaches(&constraint, &edges)).await?;
+                let breaches = Box::pin(self.edge_violations(&constraint, &edges)).await?;
                 breaches.into_iter().flatten().next().map_or(Ok(()), Err)?;
                 continue;
             }
@@ -169,7 +169,7 @@ impl Transaction {
     }
 
     /// Likewise for relationships. The store has no index of their values, so without the projection's this scans the type.
-    pub async fn edge_breaches(
+    pub async fn edge_violations(
         &mut self,
         constraint: &Index,
         edges: &[Arc<Relationship>],

@@ -182,7 +182,7 @@ impl Detector {
     fn egress_symptom(&self) -> Option<Symptom> {
         let links = || self.links.values();
         // Once the symptom is raised, the quorum drops to two, because the links recover one by one.
-        let was_bad = self.report.symptom.is_some_and(|symptom| !symptom.cause.is_of_disk());
+        let was_bad = self.report.symptom.is_some_and(|symptom| !symptom.cause.is_disk_fault());
         let quorum = if was_bad { 2 } else { (links().len() / 2 + 1).max(2) };
         let is_bad = links().any(|link| link.egress.is_raised())
             && links().filter(|link| link.is_impaired(self.own)).count() >= quorum;

@@ -39,8 +39,9 @@ impl Detector {
             }
         }
         // A fault of all of a node's links is reported once, as that of the node.
-        relayed
-            .retain(|ends, _| !ends.iter().any(|end| sick.get(end).is_some_and(|cause| !cause.is_of_disk())));
+        relayed.retain(|ends, _| {
+            !ends.iter().any(|end| sick.get(end).is_some_and(|cause| !cause.is_disk_fault()))
+        });
         HealthView {
             sick,
             relayed,

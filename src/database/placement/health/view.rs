@@ -43,7 +43,7 @@ impl Sickness {
         }
     }
 
-    pub(super) const fn is_of_disk(self) -> bool {
+    pub(super) const fn is_disk_fault(self) -> bool {
         matches!(self, Self::SlowDisk | Self::FullDisk | Self::HungDisk | Self::FailedDisk)
     }
 

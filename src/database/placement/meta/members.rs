@@ -221,7 +221,7 @@ impl MetaState {
         // The node remains a learner of the meta group to the end, so that it learns of its own removal.
         let (meta, partitions) = self.map.groups.split_first().expect("there is a meta group");
         let votes = meta.replicas.iter().any(|place| place.peer == peer) || meta.moves(peer);
-        let held = partitions.iter().filter(|group| group.living_at(peer).is_some()).count();
+        let held = partitions.iter().filter(|group| group.hosted_at(peer).is_some()).count();
         let groups = held as u32 + u32::from(votes);
         if role == MemberRole::Leaving && groups == 0 {
             Ok(())

@@ -120,7 +120,7 @@ impl MetaState {
         let before = self.map.groups[at].clone();
         // A retired replica that is wanted again is reused, with all its data.
         let mut place_on = |peer: &PeerId| ReplicaPlace {
-            replica: before.living_at(*peer).unwrap_or_else(|| self.allocate_replica_id()),
+            replica: before.hosted_at(*peer).unwrap_or_else(|| self.allocate_replica_id()),
             peer: *peer,
         };
         let replicas: Vec<_> = voters.iter().map(&mut place_on).collect();

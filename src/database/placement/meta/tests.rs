@@ -56,7 +56,7 @@ fn a_replica_out_of_service_gets_a_successor_on_its_node() {
     let (new, state) = (after.map.groups[4].replicas[1], after.clone());
     assert_eq!((new.peer, new.replica.0), (gone.peer, before.next_replica));
     assert_eq!(
-        after.map.groups[4].living_at(gone.peer),
+        after.map.groups[4].hosted_at(gone.peer),
         Some(new.replica),
         "the node is to begin the new one"
     );
@@ -350,7 +350,7 @@ fn an_unsafe_step_is_refused() {
 #[test]
 fn a_node_is_removed_when_no_group_needs_it_and_never_returns() {
     let mut state = MetaState::genesis(&members(4), 1, 3).expect("a plain cluster");
-    let outsider = (1..=4).find(|peer| state.map.groups[1].living_at(PeerId(*peer)).is_none());
+    let outsider = (1..=4).find(|peer| state.map.groups[1].hosted_at(PeerId(*peer)).is_none());
     let leaver = outsider.expect("three of four hold it");
     let remove = || MetaCommand::RemoveNode { peer: PeerId(leaver) };
     let needed = |groups| MetaOutcome::Refused(MetaRefusal::StillNeeded { groups });

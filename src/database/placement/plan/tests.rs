@@ -119,7 +119,7 @@ impl Cluster {
                     peer.map(|peer| peer.is_witness_of(group.group)),
                     Some(configuration.is_witness(*voter))
                 );
-                assert!(peer.is_some_and(|peer| group.living_at(peer) == Some(*voter)), "{voter}: {group:?}");
+                assert!(peer.is_some_and(|peer| group.hosted_at(peer) == Some(*voter)), "{voter}: {group:?}");
             }
         }
         for peer in self.state.active().map(|(peer, _)| peer) {
@@ -143,7 +143,7 @@ impl Cluster {
                 (configuration.witnesses.len(), configuration.lone_copy),
                 (is_broken.into(), is_broken)
             );
-            assert!(group.is_made_of(configuration), "{group:?}");
+            assert!(group.is_desired_configuration(configuration), "{group:?}");
             assert!(group.data_voters().all(|place| voting.contains(&place.peer)), "{group:?}");
         }
         let outstanding = Plan::at_level(&self.state, &BTreeSet::new(), self.level).outstanding();
@@ -686,7 +686,7 @@ fn a_move_is_not_redirected_to_a_disk_that_lacks_room() {
         let is_redirection = |command: &&MetaCommand| {
             let MetaCommand::Place { group, voters, .. } = command else { return false };
             let group = cluster.state.map.group(*group).expect("it is planned");
-            !group.is_settled() && voters.iter().any(|peer| group.living_at(*peer).is_none())
+            !group.is_settled() && voters.iter().any(|peer| group.hosted_at(*peer).is_none())
         };
         plan.next_commands_within(&capacities).0.iter().filter(is_redirection).count()
     };
@@ -706,6 +706,9 @@ fn full_disks_are_needed_only_where_a_majority_depends_on_them() {
         let some = |range: core::ops::Range<usize>| BTreeSet::from_iter(peers[range].iter().copied());
         let reports =
             some(full).into_iter().map(|peer| (peer, Capacity { is_full: true, ..Capacity::default() }));
-        assert_eq!(Capacities(reports.collect()).needed_though_full(&state, &some(silent)), some(needed));
+        assert_eq!(
+            Capacities(reports.collect()).full_disks_needed_for_quorum(&state, &some(silent)),
+            some(needed)
+        );
     }
 }

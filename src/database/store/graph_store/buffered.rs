@@ -23,7 +23,7 @@ use kotoba_base::{
 use kotoba_consensus::raft::GroupId;
 
 use super::{
-    Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, StoreFigures,
+    Batch, Change, GraphStore, KeyRange, Known, Order, PersistProgress, ReadView, StoreError, StoreMetrics,
     Visitor,
 };
 
@@ -327,7 +327,7 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
         self.below.try_persist()
     }
 
-    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+    fn begin_persist(&self, all: bool) -> Result<PersistProgress, StoreError> {
         self.flush_all()?;
         self.below.begin_persist(all)
     }
@@ -341,8 +341,8 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
         self.below.scrub(request)
     }
 
-    fn figures(&self) -> StoreFigures {
+    fn figures(&self) -> StoreMetrics {
         let below = self.below.figures();
-        StoreFigures { buffered_bytes: below.buffered_bytes + self.read().bytes as u64, ..below }
+        StoreMetrics { buffered_bytes: below.buffered_bytes + self.read().bytes as u64, ..below }
     }
 }

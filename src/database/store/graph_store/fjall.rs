@@ -141,7 +141,7 @@ impl FjallStore {
     /// # Errors
     /// [`StoreError::Damaged`] if the store is corrupt, or another error if it cannot be used.
     #[doc(hidden)]
-    pub fn open_sound(directory: &Path) -> Result<Self, StoreError> {
+    pub fn open_existing(directory: &Path) -> Result<Self, StoreError> {
         let options = StoreOptions::default();
         let opened = Database::builder(directory).manual_journal_persist(true).open().and_then(|database| {
             let rows = database.keyspace(KEYSPACE, || keyspace_options(&options))?;
@@ -267,7 +267,7 @@ impl GraphStore for FjallStore {
         self.database.persist(PersistMode::SyncAll).map_err(failed("sync"))
     }
 
-    fn figures(&self) -> super::StoreFigures {
-        super::StoreFigures { disk_bytes: self.disk_bytes().unwrap_or_default(), ..Default::default() }
+    fn figures(&self) -> super::StoreMetrics {
+        super::StoreMetrics { disk_bytes: self.disk_bytes().unwrap_or_default(), ..Default::default() }
     }
 }

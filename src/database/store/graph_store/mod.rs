@@ -79,7 +79,7 @@ const NO_FILES: &str = "the process has as many files open as it may";
 impl StoreError {
     /// Whether too many files were open. Nothing is wrong with the disk then.
     #[doc(hidden)]
-    pub fn lacks_files(&self) -> bool {
+    pub fn is_fd_exhaustion(&self) -> bool {
         matches!(self, Self::Io { cause, .. } if cause == NO_FILES)
     }
 }
@@ -206,7 +206,7 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// If the store fails; some rows may be gone.
-    fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
+    fn drop_group(&self, group: GroupId) -> Result<(), StoreError> {
         clear_prefix(self, &group.0.to_be_bytes())
     }
 
@@ -215,8 +215,8 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// Like [`GraphStore::persist`].
-    fn begin_persist(&self, _all: bool) -> Result<Persisting, StoreError> {
-        self.persist().map(|()| Persisting::default())
+    fn begin_persist(&self, _all: bool) -> Result<PersistProgress, StoreError> {
+        self.persist().map(|()| PersistProgress::default())
     }
 
     /// Whether the disk is too full for the committed rows. They stay in memory until there is space, and nothing more should be
@@ -236,15 +236,15 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
     }
 
     /// The store's metrics.
-    fn figures(&self) -> StoreFigures {
-        StoreFigures::default()
+    fn figures(&self) -> StoreMetrics {
+        StoreMetrics::default()
     }
 }
 
 /// A store's metrics. Those that it does not track are 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct StoreFigures {
+pub struct StoreMetrics {
     /// Bytes of rows in memory that are not on disk yet.
     pub buffered_bytes: u64,
     /// Batches that stalled on a full write buffer.
@@ -259,7 +259,7 @@ pub struct StoreFigures {
 
 /// A store's progress in making batches durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Persisting {
+pub struct PersistProgress {
     /// The count of commits, as of this call.
     pub committed: u64,
     /// The commits up to this count are on disk.

@@ -18,7 +18,7 @@ use redb::{
     TransactionError,
 };
 
-use super::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, StoreFigures, Visitor};
+use super::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, StoreMetrics, Visitor};
 
 const FILE: &str = "graph.redb";
 const ROWS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("graph");
@@ -149,8 +149,8 @@ impl GraphStore for RedbStore {
         self.write(Durability::Immediate, Batch::new())
     }
 
-    fn figures(&self) -> StoreFigures {
-        StoreFigures { disk_bytes: self.file.metadata().map_or(0, |file| file.len()), ..Default::default() }
+    fn figures(&self) -> StoreMetrics {
+        StoreMetrics { disk_bytes: self.file.metadata().map_or(0, |file| file.len()), ..Default::default() }
     }
 }
 

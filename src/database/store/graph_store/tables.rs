@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
 
 use super::{
-    Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, StoreFigures,
+    Batch, Change, GraphStore, KeyRange, Known, Order, PersistProgress, ReadView, StoreError, StoreMetrics,
     Visitor, batch::INLINE_BYTES_MAX, key_length,
 };
 use crate::tables::{self, Row, ScanRange, Tables, TablesOptions, Value};
@@ -153,8 +153,8 @@ impl GraphStore for TablesStore {
         Ok(self.0.commit(rows)?)
     }
 
-    fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
-        self.0.end_group(&group.0.to_be_bytes());
+    fn drop_group(&self, group: GroupId) -> Result<(), StoreError> {
+        self.0.drop_group(&group.0.to_be_bytes());
         Ok(())
     }
 
@@ -169,12 +169,12 @@ impl GraphStore for TablesStore {
         }
     }
 
-    fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
+    fn begin_persist(&self, all: bool) -> Result<PersistProgress, StoreError> {
         if all {
             self.0.begin_persist();
         }
         let (committed, durable) = self.0.progress()?;
-        Ok(Persisting { committed, durable })
+        Ok(PersistProgress { committed, durable })
     }
 
     fn scrub(&self, request: u64) -> Result<bool, StoreError> {
@@ -185,9 +185,9 @@ impl GraphStore for TablesStore {
         self.0.is_full()
     }
 
-    fn figures(&self) -> StoreFigures {
+    fn figures(&self) -> StoreMetrics {
         let tables::Counters { waits, flushes, merges } = self.0.counters();
-        StoreFigures {
+        StoreMetrics {
             buffered_bytes: self.0.buffered_bytes() as u64,
             waits: waits.load(Relaxed),
             flushes: flushes.load(Relaxed),

@@ -382,7 +382,7 @@ impl Tables {
     }
 
     /// Drops a group instantly, whatever its size.
-    pub(crate) fn end_group(&self, group: &[u8]) {
+    pub(crate) fn drop_group(&self, group: &[u8]) {
         self.store.write().end(GroupKey::of(group));
     }
 

@@ -38,7 +38,7 @@ pub(super) fn retry_while_busy<T>(mut read: impl FnMut() -> Result<T, Error>) ->
     let mut attempts = 1;
     loop {
         match read() {
-            Err(Error::Busy { .. }) if attempts < ATTEMPTS || fs::never_gives_up() => {
+            Err(Error::Busy { .. }) if attempts < ATTEMPTS || fs::waits_forever_for_descriptors() => {
                 std::thread::park_timeout(PAUSE);
             }
             result => return result,

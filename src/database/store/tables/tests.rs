@@ -353,7 +353,7 @@ fn a_recreated_group_is_not_lost_with_its_old_rows() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
     flush(&tables, &numbered(0..2), &Map::new());
-    tables.end_group(&[0, 0, 0, 0]);
+    tables.drop_group(&[0, 0, 0, 0]);
     let change = Row { key: &scattered(4), value: Some(Value::Small(b"x")), fresh: true };
     tables.commit(once(change)).expect("the store is healthy");
     tables.store.write().lose(&[0, 1].map(|number| GroupKey::of(&scattered(number))).into());

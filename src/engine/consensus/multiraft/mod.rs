@@ -189,7 +189,7 @@ impl Node {
     /// Whether `peer` may send messages from `replica`: not if that is routed to another peer. An unknown replica may be a new member.
     #[inline]
     #[must_use]
-    pub fn may_speak_for(&self, peer: PeerId, group: GroupId, replica: ReplicaId) -> bool {
+    pub fn may_send_as(&self, peer: PeerId, group: GroupId, replica: ReplicaId) -> bool {
         self.peer_of(group, replica).is_none_or(|home| home == peer)
     }
 
@@ -242,7 +242,7 @@ impl Node {
                     let group = first.filter(|_| mutant!(HeartbeatBatchMisrouted)).unwrap_or(group);
                     self.ignore_unrouted_silence(peer, group, &mut message);
                     let heartbeats = matches!(message.body, Body::Heartbeat(_) | Body::HeartbeatReply(_));
-                    if heartbeats && self.may_speak_for(peer, group, message.from) {
+                    if heartbeats && self.may_send_as(peer, group, message.from) {
                         self.step(now, group, &Input::Message { message, payload: None });
                     }
                 }

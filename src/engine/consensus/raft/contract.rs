@@ -105,7 +105,7 @@ pub enum ReadMode {
     #[default]
     Index,
     /// A lease read, which needs no messages while the leader's lease lasts. Relies on the clock drift bound in
-    /// [`LeaseTerms`](super::LeaseTerms). Falls back to ReadIndex if leases are off or the leader holds none yet.
+    /// [`LeaseSettings`](super::LeaseSettings). Falls back to ReadIndex if leases are off or the leader holds none yet.
     Lease,
 }
 

@@ -277,7 +277,7 @@ impl Replica {
         let election_delay = self.election_delay();
         // A hint never shortens a lease promise: the leader may be alive and serving reads.
         self.given_promise = self.given_promise.filter(|_| !mutant!(DisconnectEndsLeasePromise));
-        let earliest = self.bound_until(now).unwrap_or(now.monotonic);
+        let earliest = self.promised_until(now).unwrap_or(now.monotonic);
         let Role::Follower(Follower { leader: Some(following), deadline }) = &mut self.role else { return };
         if following.leader == replica && !mutant!(LeaderDisconnectIgnored) {
             following.unreachable = true;

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! - The leader measures its lease from the *start* of the round that a quorum acknowledged, never from the replies, and subtracts
-//!   the maximum clock drift: [`LeaseTerms::lease`].
+//!   the maximum clock drift: [`LeaseSettings::lease`].
 //! - A promise is persisted before it is sent. After a restart a replica waits out the full duration, unless it never gave one.
 //! - A leader requests promises only while it gets lease reads, so failover is no slower without them.
 
@@ -28,7 +28,7 @@ use super::{
 
 /// The lease settings. All replicas of a group should use the same, but only a leader with too low a drift bound is unsafe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct LeaseTerms {
+pub struct LeaseSettings {
     /// The promise that a leader requests. While lease reads are in use, failover takes up to this much longer.
     pub promise: Promise,
     /// The maximum drift of any replica's clock from true time, in parts per million. A clock that stops while others run, as in a
@@ -49,7 +49,7 @@ pub enum LeaseKind {
     Log,
 }
 
-impl LeaseTerms {
+impl LeaseSettings {
     /// The lease's duration on the leader's clock, from the start of the round: what remains of a promise if the follower's clock
     /// is as fast, and the leader's as slow, as the drift bound allows.
     #[must_use]
@@ -117,7 +117,7 @@ impl Replica {
 
     /// Notes a lease read, so that the lease is renewed for a while.
     pub(super) fn want_lease(&mut self, now: Now) {
-        let promises = |options: &LeaseTerms| options.kind == LeaseKind::Promises;
+        let promises = |options: &LeaseSettings| options.kind == LeaseKind::Promises;
         let Some(options) = self.settings.timing.lease.filter(promises) else { return };
         if let Some(leader) = self.leader_mut() {
             leader.lease.wanted_until = now.monotonic + options.promise.duration() * RENEWAL_PROMISES;
@@ -173,18 +173,18 @@ impl Replica {
         let released = |given: GivenPromise| {
             request.reason == CampaignReason::Transfer && given.term < request.campaign_term
         };
-        self.bound_until(now).is_some() && !self.given_promise.is_some_and(released)
+        self.promised_until(now).is_some() && !self.given_promise.is_some_and(released)
     }
 
     /// When this replica's lease promise expires, if one is in force.
     #[must_use]
-    pub fn bound_until(&self, now: Now) -> Option<Instant> {
+    pub fn promised_until(&self, now: Now) -> Option<Instant> {
         self.given_promise.map(|given| given.until).filter(|&until| now.monotonic < until)
     }
 
     /// The promise that a restart would have to wait out, or `None` if it has expired.
     pub(super) fn promise_in_force(&self, now: Now) -> Option<Promise> {
-        self.hard_state.promise.filter(|_| self.bound_until(now).is_some())
+        self.hard_state.promise.filter(|_| self.promised_until(now).is_some())
     }
 
     /// Ends a promise when a later leader's first message arrives. That leader could be elected only after a quorum's promises had
@@ -196,7 +196,7 @@ impl Replica {
 
     /// Postpones a campaign until the promise expires. Returns whether one is in force.
     pub(super) fn wait_for_promise(&mut self, now: Now) -> bool {
-        let Some(until) = self.bound_until(now).filter(|_| !mutant!(CampaignDuringLeasePromise)) else {
+        let Some(until) = self.promised_until(now).filter(|_| !mutant!(CampaignDuringLeasePromise)) else {
             return false;
         };
         // The other voters' promises expire at about the same time, so add jitter.
@@ -219,7 +219,7 @@ mod tests {
         for drift_ppm in [0, 1, 500, 100_000, 999_999, 1_000_000, u32::MAX] {
             for millis in [1, 300, 10_000] {
                 let promise = Promise::from_millis(millis).expect("allowed");
-                let options = LeaseTerms { promise, drift_ppm, kind: LeaseKind::Promises };
+                let options = LeaseSettings { promise, drift_ppm, kind: LeaseKind::Promises };
                 let drift = f64::from(drift_ppm.min(MILLION)) / 1e6;
                 // True time, for a leader as slow and a follower as fast as the bound allows.
                 let promised = f64::from(millis) / 1e3 / (1.0 + drift);

@@ -1,7 +1,7 @@
 //! The log as the lease: lease reads that delay no election (Davis, Demirbas and Deng, *LeaseGuard: Raft Leases Done Right*, 2025).
 //!
 //! Voters promise nothing. Instead a new leader **commits nothing** until the newest entry that it inherited is older than the
-//! [lease duration](LeaseTerms). Its log contains every entry that an earlier leader committed, so until then that leader's reads
+//! [lease duration](LeaseSettings). Its log contains every entry that an earlier leader committed, so until then that leader's reads
 //! miss no committed write:
 //!
 //! ```text
@@ -22,7 +22,7 @@ use core::num::NonZeroU64;
 
 use super::{
     contract::Limbo,
-    lease::{LeaseKind, LeaseTerms},
+    lease::{LeaseKind, LeaseSettings},
     replica::{Replica, Timing},
     role::{Leader, Role},
     types::{Index, Instant, Now},
@@ -63,7 +63,7 @@ impl Ages {
     }
 }
 
-fn log_lease(timing: &Timing) -> Option<LeaseTerms> {
+fn log_lease(timing: &Timing) -> Option<LeaseSettings> {
     timing.lease.filter(|options| options.kind == LeaseKind::Log)
 }
 
@@ -111,7 +111,7 @@ impl Replica {
     }
 
     /// Whether the leader's latest committed entry is of its own term and younger than the lease.
-    pub(super) fn log_is_lease(&self, leader: &Leader, options: &LeaseTerms, now: Now) -> bool {
+    pub(super) fn log_is_lease(&self, leader: &Leader, options: &LeaseSettings, now: Now) -> bool {
         let latest = self.ages.as_ref().and_then(|ages| ages.latest(self.commit));
         let own = latest.filter(|stamp| stamp.index >= leader.first_of_term);
         leader.timeout_now_sent.is_none()

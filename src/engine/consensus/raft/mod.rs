@@ -139,7 +139,7 @@ pub use configuration::{Configuration, ConfigurationChange, ConfigurationEntry, 
 pub use contract::*;
 #[doc(hidden)]
 pub use group_map::GroupMap;
-pub use lease::{LeaseKind, LeaseTerms};
+pub use lease::{LeaseKind, LeaseSettings};
 pub use limits::Limits;
 pub use log::TermRuns;
 pub use message::*;

@@ -73,7 +73,7 @@ impl Replica {
             return;
         }
         match *body {
-            Body::Append(ref append) if append.gives_back() => {
+            Body::Append(ref append) if append.is_repair_response() => {
                 self.on_repair_entries(now, from, &append.entries, payload);
             }
             Body::RequestVote(_) => unreachable!("handled before terms are compared"),

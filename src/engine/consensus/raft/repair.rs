@@ -106,7 +106,7 @@ const REPAIR_MARKER: Option<NonZeroU64> = Some(NonZeroU64::MIN);
 impl Append {
     /// Whether this append is a repair response. Any replica may send one, so it does not identify the leader.
     #[must_use]
-    pub fn gives_back(&self) -> bool {
+    pub fn is_repair_response(&self) -> bool {
         self.round == Round(0) && self.created == REPAIR_MARKER && !self.entries.is_empty()
     }
 }

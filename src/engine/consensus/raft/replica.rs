@@ -12,7 +12,7 @@ use super::{
     configuration::{Configuration, ConfigurationEntry},
     contract::{Input, Output, Refusal, RoleKind, RoleReport, WriteFault},
     durability::Durability,
-    lease::{GivenPromise, LeaseTerms},
+    lease::{GivenPromise, LeaseSettings},
     limits::Limits,
     log::LogMeta,
     log_lease::Ages,
@@ -60,7 +60,7 @@ pub struct Timing {
     /// halves with each timeout without a leader, so that it costs at most one timeout if the preferred replicas are down.
     pub election_delay: Duration,
     /// Enables lease reads. Without it they fall back to ReadIndex.
-    pub lease: Option<LeaseTerms>,
+    pub lease: Option<LeaseSettings>,
 }
 
 impl Timing {
@@ -508,7 +508,7 @@ impl Replica {
     /// The time since `member` last responded, if this replica leads.
     #[doc(hidden)]
     #[must_use]
-    pub fn silence_of(&self, now: Now, member: ReplicaId) -> Option<Duration> {
+    pub fn time_since_response(&self, now: Now, member: ReplicaId) -> Option<Duration> {
         let Role::Leader(leader) = &self.role else { return None };
         Some(now.monotonic.since(leader.progress(member)?.last_heard))
     }
@@ -522,13 +522,13 @@ impl Replica {
     /// Whether its term covers every election that it has voted in: its disk has neither failed nor lost data.
     #[doc(hidden)]
     #[must_use]
-    pub fn knows_its_votes(&self) -> bool {
+    pub fn has_intact_hard_state(&self) -> bool {
         !self.damaged && !matches!(self.role, Role::Faulted(_))
     }
 
     /// The target of this leader's leadership transfer, if one is in progress.
     #[must_use]
-    pub fn handing_over_to(&self) -> Option<ReplicaId> {
+    pub fn leadership_transfer_target(&self) -> Option<ReplicaId> {
         match &self.role {
             Role::Leader(leader) => leader.transfer.map(|transfer| transfer.to),
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Faulted(_) => None,

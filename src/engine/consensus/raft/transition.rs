@@ -95,7 +95,7 @@ impl Replica {
         );
         assert!(self.may_campaign(), "only an eligible replica campaigns");
         assert!(
-            self.bound_until(now).is_none() || mutant!(CampaignDuringLeasePromise),
+            self.promised_until(now).is_none() || mutant!(CampaignDuringLeasePromise),
             "no replica campaigns during a lease promise"
         );
         self.hard_state = HardState { term: self.term().next(), vote: Some(self.settings.id), promise: None };

@@ -15,7 +15,7 @@ use super::{Effects, Engine, Origin, Staged, lifecycle::Registry, writes::Writes
 use crate::{
     ClusterId, Config, Disks, GroupConfig, LogStore, ReplicaError, SnapshotStore, StartError, StateMachine,
     Storage,
-    replicas::{ReplicaSet, configurations, finish_removals, has_no_trace, lost_records, removal},
+    replicas::{ReplicaSet, configurations, finish_removals, lost_records, removal, was_never_logged},
     storage::{Checkpoints, Listing},
 };
 
@@ -64,7 +64,7 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
         .clone()
         .try_for_each(|group| log.groups.get(&group.group).map_or(Ok(()), |log| check_replica(group, log)))?;
     let new = groups.filter(|group| {
-        group.danger_discard || has_no_trace(&log, group.group) && !registry.has_state(group)
+        group.danger_discard || was_never_logged(&log, group.group) && !registry.has_state(group)
     });
     let writes: Vec<_> =
         new.filter_map(|group| Some(GroupWrite::beginning(group.group, &initial_state(group)?))).collect();
@@ -163,14 +163,14 @@ impl<M: StateMachine, T, D: AppendDisk> Recovered<M, T, D> {
         let checkpoints =
             Checkpoints { disk: &self.storage.snapshots.disk, cluster: engine.config.cluster, log, files };
         let state = checkpoints.recover(group.machine.as_mut());
-        engine.resume(now, (group, seed), (log, self.storage.log.writer.mend(id)), state)
+        engine.resume(now, (group, seed), (log, self.storage.log.writer.begin_repair(id)), state)
     }
 
     /// Keeps the groups that were not started for `add_group`.
     pub(crate) fn finish(self) -> (Engine<M, T>, Storage<D>) {
         let Self { mut engine, mut storage, log, .. } = self;
         for (id, log) in log.groups.into_iter().filter(|(id, _)| !engine.groups.contains_key(id)) {
-            engine.registry.logs.insert(id, (log, storage.log.writer.mend(id)));
+            engine.registry.logs.insert(id, (log, storage.log.writer.begin_repair(id)));
         }
         (engine, storage)
     }

@@ -23,7 +23,7 @@ use crate::ReplicaError;
 pub struct StoredReplica<'a> {
     /// Its log.
     pub log: &'a RecoveredGroup,
-    /// The result of [`WalWriter::mend`](kotoba_storage::wal::WalWriter::mend).
+    /// The result of [`WalWriter::begin_repair`](kotoba_storage::wal::WalWriter::begin_repair).
     pub repairable: Option<BTreeSet<Index>>,
     /// The last entry that its state machine has applied.
     pub applied: Index,
@@ -32,7 +32,7 @@ pub struct StoredReplica<'a> {
 }
 
 /// Whether the log proves that a group never wrote to it. Otherwise a replica that starts empty could forget votes and acknowledgements.
-pub fn has_no_trace(log: &Recovery, id: GroupId) -> bool {
+pub fn was_never_logged(log: &Recovery, id: GroupId) -> bool {
     !log.groups.contains_key(&id) && lost_records(log).is_none()
 }
 

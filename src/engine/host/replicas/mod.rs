@@ -34,7 +34,7 @@ use kotoba_storage::wal::{Entry, EntryKind, LogIndex, Payload, ReadError, ReadPl
 pub(crate) use self::lifecycle::lost_records;
 pub use self::{
     install::{ChunkBatch, TransferId},
-    lifecycle::{StoredReplica, configurations, finish_removals, has_no_trace, needs_snapshot, removal},
+    lifecycle::{StoredReplica, configurations, finish_removals, needs_snapshot, removal, was_never_logged},
     waiters::{AppliedWaiters, ProposalQueue},
     writes::Retention,
 };
@@ -188,7 +188,7 @@ impl ReplicaSet {
         message: Message,
         payload: Payload,
     ) -> Result<Input, Rejection> {
-        if from.is_some_and(|peer| !self.node.may_speak_for(peer, id, message.from)) {
+        if from.is_some_and(|peer| !self.node.may_send_as(peer, id, message.from)) {
             return Err(Rejection::WrongSender);
         }
         if let (Body::Append(append), Payload::Entries(entries)) = (&message.body, &payload)

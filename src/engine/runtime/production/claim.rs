@@ -25,7 +25,7 @@ pub struct DirectoryClaim(DirectoryId);
 impl DirectoryClaim {
     /// `None` if another process holds the directory.
     pub fn acquire(path: &Path) -> io::Result<Option<Self>> {
-        let directory = super::fs::patiently(|| File::open(path))?;
+        let directory = super::fs::retry_on_fd_exhaustion(|| File::open(path))?;
         let id = directory.metadata().map(|metadata| (metadata.dev(), metadata.ino()))?;
         let mut claims = claims();
         // Other errors mean that the file system cannot lock directories; it stays usable.

@@ -61,12 +61,12 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 /// Makes this thread wait indefinitely for a file descriptor. It is for threads that cannot retry a failed operation.
 #[cfg(feature = "node")]
-pub fn never_give_up() {
+pub fn wait_forever_for_descriptors() {
     NEVER_GIVES_UP.set(true);
 }
 
-/// Whether this thread has called `never_give_up`.
-pub fn never_gives_up() -> bool {
+/// Whether this thread has called `wait_forever_for_descriptors`.
+pub fn waits_forever_for_descriptors() -> bool {
     NEVER_GIVES_UP.get()
 }
 
@@ -75,8 +75,8 @@ pub fn never_gives_up() -> bool {
 /// # Errors
 /// If the file cannot be opened, or descriptors stay exhausted.
 #[expect(clippy::disallowed_methods, reason = "threads of the shell may wait")]
-pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    for _ in (1..).take_while(|attempt| *attempt < OPEN_ATTEMPTS || never_gives_up()) {
+pub fn retry_on_fd_exhaustion<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    for _ in (1..).take_while(|attempt| *attempt < OPEN_ATTEMPTS || waits_forever_for_descriptors()) {
         match open() {
             Err(error) if is_out_of_descriptors(&error) => std::thread::sleep(OPEN_PAUSE),
             done => return done,
@@ -106,9 +106,9 @@ mod tests {
     #[test]
     fn open_is_retried_while_descriptors_are_exhausted() {
         let mut results = [Err(Errno::MFILE), Err(Errno::NFILE), Ok("opened")].into_iter();
-        let opened = patiently(|| Ok(results.next().expect("asked until it is opened")?));
+        let opened = retry_on_fd_exhaustion(|| Ok(results.next().expect("asked until it is opened")?));
         assert_eq!(opened.expect("in the end there are fewer"), "opened");
-        let refused: io::Result<()> = patiently(|| Err(Errno::ACCESS.into()));
+        let refused: io::Result<()> = retry_on_fd_exhaustion(|| Err(Errno::ACCESS.into()));
         assert_eq!(refused.expect_err("waiting does not help").kind(), io::ErrorKind::PermissionDenied);
     }
 }

@@ -16,15 +16,15 @@ pub fn free_bytes(_directory: &Path) -> io::Result<u64> {
 }
 
 /// Calls `open` once, because simulated descriptors never run out.
-pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub fn retry_on_fd_exhaustion<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     open()
 }
 
 /// Simulated descriptors never run out.
-pub fn never_give_up() {}
+pub fn wait_forever_for_descriptors() {}
 
 /// Simulated descriptors never run out.
-pub fn never_gives_up() -> bool {
+pub fn waits_forever_for_descriptors() -> bool {
     false
 }
 

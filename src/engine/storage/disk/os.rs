@@ -94,7 +94,7 @@ impl OsDisk {
             return Ok(Arc::clone(file));
         }
         let path = self.path(name);
-        let opened = fs::patiently(|| OpenOptions::new().read(true).write(true).open(&path));
+        let opened = fs::retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).open(&path));
         let file = Arc::new(opened.map_err(|error| failed(&error))?);
         let mut open = self.open_files();
         // The file may have been removed or renamed since it was opened.
@@ -134,7 +134,8 @@ impl Disk for OsDisk {
         self.check_free_space(length)?;
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
-        let file = fs::patiently(|| options.open(self.path(name))).map_err(|error| failed(&error))?;
+        let file =
+            fs::retry_on_fd_exhaustion(|| options.open(self.path(name))).map_err(|error| failed(&error))?;
         let zeros = vec![0; ZERO_BYTES];
         let mut written = 0;
         while written < length {
@@ -189,7 +190,7 @@ impl AppendDisk for OsDisk {
 }
 
 fn sync_directory(path: &Path) -> Result<(), DiskError> {
-    let opened = fs::patiently(|| File::open(path));
+    let opened = fs::retry_on_fd_exhaustion(|| File::open(path));
     opened.and_then(|directory| directory.sync_all()).map_err(|error| failed(&error))
 }
 

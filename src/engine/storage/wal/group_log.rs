@@ -28,7 +28,7 @@ const CACHE_BYTES: u64 = 4 << 20;
 
 impl RecoveredGroup {
     /// The state from which the replica restarts, given a state machine that has applied the entries up to `applied`. Any damage
-    /// marks it as damaged, until [`WalWriter::mend`] confirms that only payloads are lost.
+    /// marks it as damaged, until [`WalWriter::begin_repair`] confirms that only payloads are lost.
     #[must_use]
     pub fn restored(&self, applied: Index) -> Restored {
         Restored {
@@ -145,7 +145,7 @@ impl<D: Disk> GroupLog<D> {
             Some(found) => {
                 restored = found.restored(found.start.position.index);
                 // If only payloads are lost, the log accepts writes again, because other replicas can supply them.
-                if let Some(lost) = wal.mend(GROUP) {
+                if let Some(lost) = wal.begin_repair(GROUP) {
                     restored.runs = found.runs_with_damage(&lost);
                     (restored.damaged, lacking) = (false, lost);
                 }

@@ -58,7 +58,9 @@ pub use reader::{LogReader, ReadError};
 pub use recovery::{Damage, DamageKind, OpenError, RecoveredGroup, RecoveredRun, Recovery, TornTail};
 #[cfg(feature = "node")]
 pub use thread::{Completion, WalClosed, WalEvent, WalHandle, WalHooks, WalMetrics, WalRequest};
-pub use writer::{PinnedGroup, SpareOrder, SpareReady, WalCounters, WalWriter, WriteReceipt, prepare_spare};
+pub use writer::{
+    PinnedGroup, SpareReady, SpareRequest, WalCounters, WalWriter, WriteReceipt, prepare_spare,
+};
 
 /// A log's permanent id, chosen at random on creation. It seeds checksums, so that another log's bytes do not validate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

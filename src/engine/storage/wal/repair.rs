@@ -24,7 +24,7 @@ impl<D: Disk> WalWriter<D> {
     /// Lets a group accept writes despite corrupt payloads, and returns the indexes of those entries. The caller fetches them
     /// from other replicas and writes them like any others, highest first. Returns `None` if more than payloads is lost: the
     /// group then accepts only its removal.
-    pub fn mend(&mut self, group: GroupId) -> Option<BTreeSet<Index>> {
+    pub fn begin_repair(&mut self, group: GroupId) -> Option<BTreeSet<Index>> {
         let state = self.groups.get_mut(&group).filter(|state| state.damage.is_none())?;
         state.repairing = true;
         Some(state.index.damaged().keys().copied().insert_all())

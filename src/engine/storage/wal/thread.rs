@@ -22,7 +22,7 @@ use kotoba_runtime::thread::{self, Inbox, Outbox, Thread};
 #[cfg(feature = "node")]
 use self::scrubbing::Scrubbing;
 use super::{
-    Disk, GroupWrite, SpareOrder, SpareReady, WalCounters, WalWriter, WriteError, WriteReceipt,
+    Disk, GroupWrite, SpareReady, SpareRequest, WalCounters, WalWriter, WriteError, WriteReceipt,
     prepare_spare, writer::Staging,
 };
 
@@ -162,7 +162,7 @@ impl<T: Send + 'static> WalHandle<T> {
         metrics.publish(&writer);
         let (requests, queue) = thread::channel(THREAD);
         let (orders, spares) = start_spare_thread(spare_disk)?;
-        let order = writer.order_spare();
+        let order = writer.request_spare();
         let mut worker = WriterThread {
             writer,
             hooks,
@@ -227,10 +227,10 @@ impl<T: Send + 'static> WalHandle<T> {
     }
 }
 
-type SpareChannels = (Outbox<SpareOrder>, Inbox<Option<SpareReady>>);
+type SpareChannels = (Outbox<SpareRequest>, Inbox<Option<SpareReady>>);
 
 fn start_spare_thread<D: Disk + Send + 'static>(mut disk: D) -> std::io::Result<SpareChannels> {
-    let (orders, mut ordered) = thread::channel::<SpareOrder>(SPARE_THREAD);
+    let (orders, mut ordered) = thread::channel::<SpareRequest>(SPARE_THREAD);
     let (ready, spares) = thread::channel(THREAD);
     thread::spawn(SPARE_THREAD, async move {
         while let Some(order) = ordered.recv().await {
@@ -251,7 +251,7 @@ struct WriterThread<D, T> {
     writer: WalWriter<D>,
     hooks: WalHooks<T>,
     metrics: Arc<WalMetrics>,
-    orders: Outbox<SpareOrder>,
+    orders: Outbox<SpareRequest>,
     spares: Inbox<Option<SpareReady>>,
     /// Whether a segment file is being preallocated.
     spare_pending: bool,
@@ -375,12 +375,12 @@ impl<D: Disk, T> WriterThread<D, T> {
                 self.writer.offer_spare(spare);
             }
         }
-        if let Some(order) = self.writer.order_spare() {
+        if let Some(order) = self.writer.request_spare() {
             self.send_order(order);
         }
     }
 
-    fn send_order(&mut self, order: SpareOrder) {
+    fn send_order(&mut self, order: SpareRequest) {
         self.spare_pending = self.orders.send(order).is_ok();
     }
 }

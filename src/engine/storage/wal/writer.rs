@@ -36,7 +36,7 @@ use encoder::{Encoder, apply, size_of};
 pub(super) use scrub::Scrub;
 use segment::RotationError;
 use spare::SPARE_SUFFIX;
-pub use spare::{SpareOrder, SpareReady, prepare_spare};
+pub use spare::{SpareReady, SpareRequest, prepare_spare};
 pub(super) use staging::Staging;
 
 /// The synchronous writer of a log.

@@ -197,13 +197,13 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     let mut cluster = Cluster {
         client: client.clone(),
         partitions: client.partitions().await?,
-        takes_marks: client.takes_marks().await?,
+        supports_marks: client.supports_marks().await?,
         takes_batches: false,
     };
-    if load.has_marks && !cluster.takes_marks {
+    if load.has_marks && !cluster.supports_marks {
         return Err(no_marks());
     }
-    if cluster.takes_marks && !options.dry_run {
+    if cluster.supports_marks && !options.dry_run {
         cluster.takes_batches = start_oracle(client).await
             && client.status().await?.feature_level >= FeatureLevel::COMMIT_IDS.number();
     }
@@ -228,7 +228,7 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
             Some(Existing::Keyed(edge)) => Some(edge),
             None => None,
         };
-        let needs_level = edge.marks.edge_key.is_some() && !cluster.takes_marks;
+        let needs_level = edge.marks.edge_key.is_some() && !cluster.supports_marks;
         let step = if needs_level { None } else { Step::of_edge(&edge, existing, ends)? };
         if step.is_none() {
             let record = postcard::to_allocvec(&(edge.place, edge.name, needs_level)).map_err(no_room)?;
@@ -284,7 +284,7 @@ async fn compare_in_one_layout(
 
 /// Finds what the cluster has of the files, and refuses what would merge or duplicate nodes.
 async fn compare(
-    Cluster { client, partitions, takes_marks, .. }: &Cluster,
+    Cluster { client, partitions, supports_marks, .. }: &Cluster,
     load: &mut Load<Spools>,
     options: &Options,
 ) -> Result<Option<ExistingEdges>, ClusterError> {
@@ -302,7 +302,7 @@ async fn compare(
             retyped_edges::check(client, load).await?;
         }
     }
-    match has_matches && *takes_marks {
+    match has_matches && *supports_marks {
         true => ExistingEdges::find(client, &mut load.sink, *partitions).await,
         false => Ok(None),
     }

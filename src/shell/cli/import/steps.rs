@@ -119,7 +119,7 @@ impl Step {
         Ok(self)
     }
 
-    fn into_job(self, id: u64, Cluster { partitions, takes_marks, .. }: &Cluster) -> Job {
+    fn into_job(self, id: u64, Cluster { partitions, supports_marks, .. }: &Cluster) -> Job {
         let (cid, properties) = (self.node.to_string(), to_wire(self.content.properties));
         let is_update = matches!(self.action, Action::Update { .. } | Action::UpdateEdge { .. });
         let kind = match self.action {
@@ -138,7 +138,7 @@ impl Step {
         let partition = partition_of(&self.node.to_bytes(), *partitions);
         let job =
             Job::new(id, v1::Operation { kind: Some(kind) }, Some(partition)).marked(self.content.marks);
-        if is_update && *takes_marks { job.if_different() } else { job }
+        if is_update && *supports_marks { job.if_different() } else { job }
     }
 
     /// The change that the write would make.
@@ -195,7 +195,7 @@ impl Step {
 pub(super) struct Cluster {
     pub(super) client: Client,
     pub(super) partitions: u32,
-    pub(super) takes_marks: bool,
+    pub(super) supports_marks: bool,
     pub(super) takes_batches: bool,
 }
 
@@ -267,7 +267,7 @@ impl Cluster {
                 };
             let (place, expected) = match step.action {
                 // Such a cluster would write a new version of each node when a file is imported again.
-                Action::Update { is_first: true } if !self.takes_marks => {
+                Action::Update { is_first: true } if !self.supports_marks => {
                     locked(&outcomes).tally.count(Change::Unchanged);
                     continue;
                 }

@@ -15,7 +15,7 @@ use kotoba_node::{
     peers::ForwardResponder,
     probe::Step,
     routing::{Route, Router},
-    writes::{OwnSession, Session, Turn},
+    writes::{NodeSession, Session, Turn},
 };
 use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -39,12 +39,12 @@ const LARGE_STEP_FACTOR: u32 = 6;
 #[derive(Debug)]
 pub(crate) struct Proposer {
     router: Arc<Router>,
-    session: OwnSession,
+    session: NodeSession,
 }
 
 impl Proposer {
     pub(crate) fn new(router: Arc<Router>) -> Self {
-        Self { router, session: OwnSession::default() }
+        Self { router, session: NodeSession::default() }
     }
 
     /// The deadline of a large commit's step that begins now.

@@ -228,7 +228,7 @@ impl Transaction {
         for rule in catalogue.constraints() {
             let (constraint, mut taken) = (rule.index(), BTreeSet::new());
             let (places, breaches, subjects): (_, _, Vec<_>) = if rule.is_of_relationships {
-                let breaches = Box::pin(self.core.edge_breaches(&constraint, &edges)).await?;
+                let breaches = Box::pin(self.core.edge_violations(&constraint, &edges)).await?;
                 (&of_edges, breaches, edges.iter().map(|edge| Subject::Edge(edge)).collect())
             } else {
                 let breaches = self.core.breaches(&constraint, &nodes).await?;

@@ -198,7 +198,7 @@ impl TwoPhaseCommit {
             // The next waiter starts above the commit timestamp, and its first read waits for this entry.
             activity.contention.release();
         }
-        if entry.ends_another(attempt) {
+        if entry.resolves_other_transaction(attempt) {
             self.manager.cleanup_schedule.on_intent_met();
             return None;
         }

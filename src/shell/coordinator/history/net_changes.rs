@@ -208,9 +208,7 @@ impl Transaction {
             );
             let found = self.read_to_end(reads).await?;
             edges.extend(
-                self.core
-                    .with_living_targets(vec![ReadResponse { found, ..ReadResponse::default() }])
-                    .await?,
+                self.core.with_live_targets(vec![ReadResponse { found, ..ReadResponse::default() }]).await?,
             );
         }
         Ok(edges)

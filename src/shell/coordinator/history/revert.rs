@@ -158,7 +158,7 @@ impl<'t> Revert<'t> {
                 (now.get(*id), change.before.as_deref(), self.now.core.write_set_mut());
             let live = stored.filter(|node| !node.deleted).map(|node| Contents::of(&node.block));
             let action = decide([before.map(Contents::of), change.after, live]);
-            stored.inspect(|stored| write_set.rest_on(stored));
+            stored.inspect(|stored| write_set.keep_base(stored));
             match (action, before) {
                 (Action::Delete, _) => {
                     write_set.delete_node(NodeId(**id));
@@ -223,7 +223,7 @@ impl<'t> Revert<'t> {
             let live = lineage.members.iter().find_map(|id| now.get(id));
             let before = lineage.before.map(|(_, block, _)| Contents::of(block));
             let action = decide([before, lineage.after, live.map(|edge| Contents::of(&edge.block))]);
-            live.inspect(|live| self.now.core.write_set_mut().rest_on(live));
+            live.inspect(|live| self.now.core.write_set_mut().keep_base(live));
             let known = lineage.before.map(|(id, ..)| id).or(live.map(|edge| edge.identity));
             let (known, mut new) =
                 (known.or(lineage.members.first().copied()).expect("a lineage has a member"), None);
@@ -258,7 +258,7 @@ impl<'t> Revert<'t> {
             .living(endpoints)
             .await?
             .iter()
-            .for_each(|node| self.now.core.write_set_mut().rest_on(node));
+            .for_each(|node| self.now.core.write_set_mut().keep_base(node));
         let named = Vec::from_iter(lost.iter().map(|(ends, (id, ..))| (ends.source, *id)));
         let tombstones = by_identity(self.now.read_edges(&named, ReadOp::Edges).await?);
         let allocated = by_identity(
@@ -283,7 +283,7 @@ impl<'t> Revert<'t> {
             } else if let Some(tombstone) = tombstones.get(id)
                 && generations == [*source_generation, ends.target_generation].map(Some)
             {
-                self.now.core.write_set_mut().rest_on(tombstone);
+                self.now.core.write_set_mut().keep_base(tombstone);
                 self.now.core.write_set_mut().revive_edge(&edge);
                 self.now.core.write_set_mut().restore_nulls(*id, block);
             } else {

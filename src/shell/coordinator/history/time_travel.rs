@@ -67,7 +67,7 @@ impl TransactionManager {
                 if kind == Kind::Node {
                     page.found
                 } else {
-                    reader.core.with_living_targets(vec![page]).await?
+                    reader.core.with_live_targets(vec![page]).await?
                 },
                 resume,
             ))

@@ -120,7 +120,7 @@ impl RegisterClient {
     async fn propose_change(&self, request: v1::SetRegisterRequest, attempt: u32) -> Option<()> {
         let routing = &self.router.routing;
         match routing.route(GroupId::META, attempt) {
-            Route::Here => self.answer_set(request).await.ok().map(drop),
+            Route::Here => self.serve_set_register(request).await.ok().map(drop),
             Route::Peer(peer) => {
                 let mut client = self.router.channels.transactions(&routing.address(peer)?).ok()?;
                 let call = |request| async move { client.set_register(request).await };
@@ -131,7 +131,7 @@ impl RegisterClient {
     }
 
     /// Proposes a change to the meta group, which this node leads.
-    pub(crate) fn answer_set(
+    pub(crate) fn serve_set_register(
         &self,
         request: v1::SetRegisterRequest,
     ) -> BoxFuture<'_, Result<v1::SetRegisterResponse, ClusterError>> {

@@ -119,7 +119,7 @@ impl Session {
     }
 
     /// Runs a statement as a transaction of its own. Returns the names of its columns.
-    pub fn run_alone<'a>(
+    pub fn run_autocommit<'a>(
         &'a mut self,
         options: BeginOptions,
         metadata: Map,

@@ -109,7 +109,7 @@ async fn answer(
         log_barrier(handle).await?;
     }
     while oracle.has_confirmed() {
-        let (window, waiters) = oracle.answer_telling(|waiter| waiter.requester)?;
+        let (window, waiters) = oracle.answer_by_kind(|waiter| waiter.requester)?;
         waiters.into_iter().for_each(|waiter| _ = waiter.answer.send(Some(window)));
     }
     Some(())

@@ -48,7 +48,7 @@ impl<'r> ItemReader<'r> {
                 )?)),
             };
             backup.import(store, partition)?;
-            bulk::scan_items(store, group, visit).and_then(|()| store.end_group(group)).map_err(Into::into)
+            bulk::scan_items(store, group, visit).and_then(|()| store.drop_group(group)).map_err(Into::into)
         };
         read.map_err(|error| failed(&path, error))
     }

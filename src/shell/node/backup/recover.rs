@@ -203,7 +203,7 @@ impl Survivor {
 
     /// Its replica of a group and the recovered log, if both are intact.
     fn sound(&self, group: GroupId) -> Result<Option<(ReplicaId, &RecoveredGroup)>, ClusterError> {
-        let replica = self.meta.map.living_at(self.peer).find(|(living, _)| *living == group);
+        let replica = self.meta.map.hosted_at(self.peer).find(|(living, _)| *living == group);
         let Some(((_, replica), recovered)) = replica.zip(self.recovery.groups.get(&group)) else {
             return Ok(None);
         };

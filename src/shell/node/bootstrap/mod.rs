@@ -59,7 +59,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
         credentials::{Credentials, Signature, Signed},
-        failure::is_about_tls,
+        failure::is_tls_failure,
         serve::endpoint,
         tls::{Tls, error_chain, status_chain, transport_error_chain},
     },
@@ -137,7 +137,7 @@ pub async fn run(
             let members = membership.first_state()?;
             let known = members.state().active().map(|(_, member)| member.address.as_str());
             let asked = plan.peers().iter().map(String::as_str).chain(known);
-            come_back(identity, membership, plan, hello, connector, asked).await?;
+            verify_membership(identity, membership, plan, hello, connector, asked).await?;
             Outcome::Resumed
         }
         None => enter(identity, plan, hello, connector, claims, waiting).await?,
@@ -157,7 +157,7 @@ pub async fn run(
 ///
 /// # Errors
 /// If the directory must not run here.
-pub async fn come_back(
+pub async fn verify_membership(
     identity: &Identity,
     membership: &Membership,
     plan: &Plan,
@@ -289,7 +289,7 @@ async fn handshake(channel: Signed, hello: v1::Hello, rpc_timeout: Duration, sec
             Some(code) => {
                 Answer::Refused(Reason::of(&ClusterError::from_wire(&code.to_string(), status.message())))
             }
-            None if is_about_tls(&status) => {
+            None if is_tls_failure(&status) => {
                 let what = format!("TLS with the node there fails: {}", status_chain(&status));
                 Answer::Refused(Reason::new(ErrorCode::Tls, what))
             }

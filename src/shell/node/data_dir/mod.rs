@@ -21,7 +21,7 @@ pub fn unwritable(path: &Path, error: &io::Error) -> ClusterError {
 /// Replaces a file of `dir` durably. A crash leaves the old contents or the new ones.
 pub(crate) fn replace_file(dir: &Path, path: &Path, contents: &[u8]) -> io::Result<()> {
     let temporary = path.with_added_extension("new");
-    let mut file = fs::patiently(|| File::create(&temporary))?;
+    let mut file = fs::retry_on_fd_exhaustion(|| File::create(&temporary))?;
     file.write_all(contents)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
@@ -29,5 +29,5 @@ pub(crate) fn replace_file(dir: &Path, path: &Path, contents: &[u8]) -> io::Resu
 }
 
 fn sync_dir(dir: &Path) -> io::Result<()> {
-    fs::patiently(|| File::open(dir))?.sync_all()
+    fs::retry_on_fd_exhaustion(|| File::open(dir))?.sync_all()
 }

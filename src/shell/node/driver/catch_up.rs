@@ -68,7 +68,7 @@ impl<V: Send + 'static> Driver<V> {
                 let needs_snapshot = || !leader.has_caught_up(id) && matched < leader.status().start.index;
                 let Some(place) = placed.places().find(|place| place.replica == id) else { continue };
                 if (before.contains(&(group, id)) || needs_snapshot() && self.peers.is_connected(place.peer))
-                    && leader.silence_of(self.now, id).is_some_and(|silence| silence < SILENCE_MAX)
+                    && leader.time_since_response(self.now, id).is_some_and(|silence| silence < SILENCE_MAX)
                 {
                     self.catch_ups.followers.insert((group, id));
                     if !group.is_control()

@@ -41,7 +41,7 @@ impl<V: Send + 'static> Driver<V> {
         let mut capacities = Capacities(self.peers.capacities());
         capacities.0.insert(self.shared.peer, own);
         let silent = self.shared.health.borrow().silent.clone();
-        let needed = capacities.needed_though_full(&self.meta, &silent);
+        let needed = capacities.full_disks_needed_for_quorum(&self.meta, &silent);
         self.use_reserve(needed.contains(&self.shared.peer));
         self.shared.disks.publish(capacities, needed);
         self.full.floor = !self.disk_space.has_space();

@@ -36,7 +36,7 @@ impl<V: Send + 'static> Driver<V> {
         let due = self.evacuation.as_ref().filter(|evacuation| evacuation.next_attempt <= now);
         let Some(&Evacuation { attempts, .. }) = due else { return };
         let led = self.replicas.node().groups().filter(|(_, replica)| {
-            replica.role().role == RoleKind::Leader && replica.handing_over_to().is_none()
+            replica.role().role == RoleKind::Leader && replica.leadership_transfer_target().is_none()
         });
         let moves: Vec<_> =
             led.filter_map(|(group, _)| Some((group, self.fit_successor(group, attempts)?))).collect();

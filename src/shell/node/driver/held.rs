@@ -12,7 +12,7 @@ use kotoba_graph as graph;
 use kotoba_graph::seal::Seal;
 use kotoba_host::{
     ReplicaError,
-    replicas::{ReplicaSet, StoredReplica, finish_removals, has_no_trace, removal},
+    replicas::{ReplicaSet, StoredReplica, finish_removals, removal, was_never_logged},
 };
 use kotoba_placement::{GroupIdExt as _, MemberStatus, MetaGroup, PeerIdExt as _};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -54,7 +54,7 @@ impl Held {
             // The node is about to learn that it is no longer a member. Keep its data for inspection.
             return Ok(());
         }
-        let living: BTreeMap<_, _> = self.meta.state().map.living_at(self.peer).insert_all();
+        let living: BTreeMap<_, _> = self.meta.state().map.hosted_at(self.peer).insert_all();
         let ended: Vec<_> = recovery
             .groups
             .keys()
@@ -90,13 +90,13 @@ impl Held {
 
     /// Whether a replica has no log because it never wrote to it.
     fn begins(&self, recovery: &Recovery, group: GroupId, id: ReplicaId) -> bool {
-        has_no_trace(recovery, group) && self.begun.get(&group) != Some(&id)
+        was_never_logged(recovery, group) && self.begun.get(&group) != Some(&id)
     }
 
     /// Reads the stored commit points, and keeps those that the local logs confirm.
     pub(crate) fn commit_points(&self, disk: &OsDisk, recovery: &Recovery) -> (CommitFiles, CommitPoints) {
         let (files, stored) = CommitFiles::open(disk, recovery.log_id);
-        let checked = self.meta.state().map.living_at(self.peer).filter_map(|(group, replica)| {
+        let checked = self.meta.state().map.hosted_at(self.peer).filter_map(|(group, replica)| {
             let position = stored.get(&group)?.within(replica, recovery.groups.get(&group)?)?;
             Some((group, CommitPoint { replica, position }))
         });
@@ -114,7 +114,7 @@ impl Held {
         replicas: &mut ReplicaSet,
     ) -> Result<Vec<HeldGroup>, ClusterError> {
         let mut groups = Vec::new();
-        let living: BTreeMap<_, _> = self.meta.state().map.living_at(self.peer).insert_all();
+        let living: BTreeMap<_, _> = self.meta.state().map.hosted_at(self.peer).insert_all();
         if recovery.groups.is_empty() {
             let what = format!("the log is empty, but this node took part in {} groups", living.len());
             return Err(ClusterError::new(ErrorCode::DataDirDamaged, what));
@@ -140,8 +140,12 @@ impl Held {
             let damage = damage.filter(|_| lost_at.is_none()).or_else(|| match recovery.groups.get(&group) {
                 Some(log) => {
                     let commit = commits.get(&group).map(|point| point.position.index);
-                    let stored =
-                        StoredReplica { log, repairable: writer.mend(group), applied: held.applied, commit };
+                    let stored = StoredReplica {
+                        log,
+                        repairable: writer.begin_repair(group),
+                        applied: held.applied,
+                        commit,
+                    };
                     replicas
                         .recover(now, group, settings, stored, routes)
                         .err()
@@ -183,7 +187,7 @@ fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), Stor
     } else if group != GroupId::META {
         held.control = machine::stored_control(store, group)?;
     }
-    if graph::is_of_old_release(store, group)? {
+    if graph::has_legacy_layout(store, group)? {
         // The state is unreadable, and would look empty.
         return Err(StoreError::Damaged("its state of release 0.1 cannot be brought into today's order"));
     }

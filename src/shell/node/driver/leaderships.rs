@@ -94,7 +94,7 @@ impl<V: Send + 'static> Driver<V> {
                 .replicas
                 .node()
                 .replica(group)
-                .is_some_and(|replica| replica.handing_over_to().is_some());
+                .is_some_and(|replica| replica.leadership_transfer_target().is_some());
             if !begins {
                 self.leaderships.pause = Some(now + stable);
             }
@@ -136,7 +136,7 @@ impl<V: Send + 'static> Driver<V> {
         }
         let replica = self.replicas.node().replica(group)?;
         let ready = replica.has_caught_up(first.replica)
-            && replica.handing_over_to().is_none()
+            && replica.leadership_transfer_target().is_none()
             && self.leaderships.is_stable(now, stable, group, first.peer);
         ready.then_some(first.replica)
     }

@@ -141,7 +141,9 @@ impl<V: Send + 'static> Driver<V> {
     fn next_change(&self, group: GroupId) -> Option<ConfigurationChange> {
         let replica = self.replicas.node().replica(group)?;
         let descriptor = self.meta.map.group(group)?;
-        if replica.role().role != RoleKind::Leader || descriptor.is_made_of(replica.configuration()) {
+        if replica.role().role != RoleKind::Leader
+            || descriptor.is_desired_configuration(replica.configuration())
+        {
             return None;
         }
         let (status, desired) = (replica.status(), descriptor.desired());

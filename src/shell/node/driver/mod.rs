@@ -431,7 +431,7 @@ impl<V: Send + 'static> Driver<V> {
                 self.on_unary(group, message, payloads, reply);
             }
             Command::AdoptMeta(meta) => self.adopt_remote_meta(&meta),
-            Command::TakeOut { group, replica, fault } => {
+            Command::TakeOutOfService { group, replica, fault } => {
                 let is_it = |state: &GroupState| state.id == replica && state.fault().is_none();
                 if self.groups.get(&group).is_some_and(is_it) {
                     self.take_out(group, &fault);

@@ -79,8 +79,9 @@ impl<V: Send + 'static> Driver<V> {
         let (applied, clock, has_clock) = (state.applied, state.clock, state.has_clock());
         let Some(leader_state) = &mut state.leader_state else { return };
         leader_state.read_tracker.on_applied(applied, clock);
-        let opens =
-            has_clock && !leader_state.waiting.is_empty() && leader_state.read_tracker.takes_readers(applied);
+        let opens = has_clock
+            && !leader_state.waiting.is_empty()
+            && leader_state.read_tracker.admits_readers(applied);
         if leader_state.read_tracker.needs_timestamp() && !leader_state.is_timestamp_requested {
             leader_state.is_timestamp_requested = true;
             // A stopping node needs no timestamp.
@@ -145,9 +146,9 @@ impl<V: Send + 'static> Driver<V> {
         let state = state.filter(|state| state.fault().is_none() && state.has_clock())?;
         let (read_tracker, last) = (&mut state.leader_state.as_mut()?.read_tracker, replica.last().index);
         let is_applied = state.applied >= last;
-        let is_sure = window.is_some_and(|window| read_tracker.is_vouched_for(timestamp, window))
+        let is_sure = window.is_some_and(|window| read_tracker.is_covered_by_window(timestamp, window))
             || (is_applied && is_only_voter(replica));
-        if !is_sure || !read_tracker.takes_readers(state.applied) {
+        if !is_sure || !read_tracker.admits_readers(state.applied) {
             return None;
         }
         read_tracker.admit(timestamp);
@@ -214,7 +215,7 @@ impl<V: Send + 'static> Driver<V> {
         let is_upgrading = (layout.id.groups(layout.partitions))
             .any(|group| self.groups.get(&group).is_some_and(|state| state.level < level));
         let read_tracker =
-            self.read_tracker(primary).filter(|read_tracker| leads_all && read_tracker.takes_writes());
+            self.read_tracker(primary).filter(|read_tracker| leads_all && read_tracker.accepts_writes());
         let timestamp = read_tracker.and_then(|read_tracker| {
             single_node.timestamp(*database.append_counts(), database.known(), read_tracker, is_upgrading)
         });

@@ -36,14 +36,14 @@ impl<V: Send + 'static> Driver<V> {
 
     /// The replica that the map places on this node.
     pub(super) fn wanted(&self, group: GroupId) -> Option<ReplicaId> {
-        self.meta.map.group(group)?.living_at(self.shared.peer)
+        self.meta.map.group(group)?.hosted_at(self.shared.peer)
     }
 
     /// Starts the replicas that the map places on this node, unless they are running.
     pub(super) fn begin_replicas(&mut self) {
         let (meta, own) = (Arc::clone(&self.meta), self.shared.peer);
         if meta.role_of(own).is_some() {
-            meta.map.living_at(own).for_each(|(group, id)| self.begin_replica(group, id));
+            meta.map.hosted_at(own).for_each(|(group, id)| self.begin_replica(group, id));
             self.submit_foundings();
         }
         watcher::set(self.replicas.node());
@@ -55,7 +55,7 @@ impl<V: Send + 'static> Driver<V> {
         let is_new = |(group, id): &(GroupId, ReplicaId)| {
             *group != GroupId::META && self.groups.get(group).is_none_or(|state| state.id != *id)
         };
-        self.forgotten = meta.map.living_at(self.shared.peer).filter(is_new).insert_all();
+        self.forgotten = meta.map.hosted_at(self.shared.peer).filter(is_new).insert_all();
         self.adopt_meta(meta);
     }
 

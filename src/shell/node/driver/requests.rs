@@ -132,7 +132,7 @@ impl<V: Send + 'static> Driver<V> {
 
     pub(super) fn propose_for(&mut self, group: GroupId) {
         let is_blocked = |driver: &Self| {
-            driver.read_tracker(group).is_some_and(|read_tracker| !read_tracker.takes_writes())
+            driver.read_tracker(group).is_some_and(|read_tracker| !read_tracker.accepts_writes())
         };
         if is_blocked(self) && self.proposals.batches.contains_key(&group) {
             self.lift_fence(group);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kotoba_base::limits::SNAPSHOT_CHUNK_BYTES;
 use kotoba_consensus::raft::{
-    BootEpoch, GroupId, LeaseKind, LeaseTerms, Limits, PeerId, Promise, ReplicaId, Settings, Timing,
+    BootEpoch, GroupId, LeaseKind, LeaseSettings, Limits, PeerId, Promise, ReplicaId, Settings, Timing,
 };
 use kotoba_placement::PeerIdExt as _;
 use kotoba_rpc::{
@@ -65,8 +65,8 @@ impl ReplicaSettings {
 }
 
 /// The parameters of lease reads, or `None` if they are disabled.
-fn lease_terms(tuning: &RaftTuning) -> Option<LeaseTerms> {
+fn lease_terms(tuning: &RaftTuning) -> Option<LeaseSettings> {
     let millis = u32::try_from(tuning.lease_promise.as_millis()).ok()?;
     let promise = Promise::from_millis(millis)?;
-    Some(LeaseTerms { promise, drift_ppm: tuning.clock_drift_ppm, kind: LeaseKind::Promises })
+    Some(LeaseSettings { promise, drift_ppm: tuning.clock_drift_ppm, kind: LeaseKind::Promises })
 }

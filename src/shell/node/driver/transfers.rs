@@ -32,8 +32,11 @@ impl<V: Send + 'static> Driver<V> {
             let _ = reply.send(Err(error));
             return;
         }
-        let has_begun =
-            self.replicas.node().replica(group).is_some_and(|replica| replica.handing_over_to().is_some());
+        let has_begun = self
+            .replicas
+            .node()
+            .replica(group)
+            .is_some_and(|replica| replica.leadership_transfer_target().is_some());
         if to.is_none() && has_begun && !self.transfers.in_progress.contains_key(&group) {
             self.transfers.in_progress.insert(group, reply);
             return;
@@ -42,7 +45,12 @@ impl<V: Send + 'static> Driver<V> {
         self.transfers.pending = Some(reply);
         self.step_group(group, Input::TransferLeadership(to));
         let Some(reply) = self.transfers.pending.take() else { return };
-        if self.replicas.node().replica(group).is_some_and(|replica| replica.handing_over_to().is_some()) {
+        if self
+            .replicas
+            .node()
+            .replica(group)
+            .is_some_and(|replica| replica.leadership_transfer_target().is_some())
+        {
             self.transfers.in_progress.insert(group, reply);
         } else {
             // The core reports no result if this step has quarantined the group.

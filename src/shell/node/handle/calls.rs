@@ -69,7 +69,7 @@ pub enum Ending {
 }
 
 impl Ending {
-    pub fn done_if(succeeded: bool) -> Self {
+    pub fn from_success(succeeded: bool) -> Self {
         if succeeded { Self::Done } else { Self::Failed }
     }
 }

@@ -55,7 +55,7 @@ impl NodeHandle {
         }
         let (meta, on_reserve) = (self.meta(), self.shared.disks.known().1.clone());
         let is_holder = |peer: &PeerId| {
-            meta.map.partition(partition).is_some_and(|group| group.living_at(*peer).is_some())
+            meta.map.partition(partition).is_some_and(|group| group.hosted_at(*peer).is_some())
         };
         if !on_reserve.iter().any(is_holder) {
             return Ok(());

@@ -18,7 +18,7 @@ use tokio::{
 use super::database::DatabaseState;
 
 /// New leaders of partitions, each of which needs a timestamp. The group ids are local.
-pub type TimestampsWanted = mpsc::UnboundedReceiver<(GroupId, Term)>;
+pub type TimestampRequests = mpsc::UnboundedReceiver<(GroupId, Term)>;
 
 /// Seals provide safety. The stage only spares clients from being refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ pub struct LayoutState {
     pub database: Arc<DatabaseState>,
     pub partitions: u32,
     pub(crate) timestamps_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
-    untaken: Mutex<Option<TimestampsWanted>>,
+    untaken: Mutex<Option<TimestampRequests>>,
     /// The cluster's state with this layout's map.
     view: Mutex<Option<Arc<MetaState>>>,
     stage: watch::Sender<Stage>,
@@ -74,7 +74,7 @@ impl LayoutState {
     }
 
     /// Only the first call gets them: a layout has one coordinator on a node.
-    pub fn take_timestamps_wanted(&self) -> Option<TimestampsWanted> {
+    pub fn take_timestamp_requests(&self) -> Option<TimestampRequests> {
         self.untaken.lock().expect("no holder of this lock panics").take()
     }
 

@@ -7,7 +7,7 @@ use std::{
 
 use kotoba_placement::NodeId;
 use kotoba_runtime::clock;
-use kotoba_store::graph_store::{GraphStore, StoreFigures};
+use kotoba_store::graph_store::{GraphStore, StoreMetrics};
 use prometheus_client::{
     metrics::{
         counter::Counter,
@@ -63,7 +63,7 @@ pub struct Metrics {
     pub projection: ProjectionMetrics,
     pub search: SearchMetrics,
     /// The graph store keeps its own counters.
-    pub store: StoreWatch,
+    pub store: StoreStatsSource,
     /// Connections refused because of the connection limit.
     pub connections_refused: Counter,
     /// Open connections, by port.
@@ -72,22 +72,22 @@ pub struct Metrics {
 
 /// Reads the statistics of a graph store of any type.
 #[derive(Clone, Default)]
-pub struct StoreWatch(Arc<OnceLock<Box<dyn Fn() -> StoreFigures + Send + Sync>>>);
+pub struct StoreStatsSource(Arc<OnceLock<Box<dyn Fn() -> StoreMetrics + Send + Sync>>>);
 
-impl fmt::Debug for StoreWatch {
+impl fmt::Debug for StoreStatsSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("StoreWatch")
+        f.write_str("StoreStatsSource")
     }
 }
 
-impl StoreWatch {
+impl StoreStatsSource {
     pub(crate) fn begin(&self, store: impl GraphStore) {
         // A node has only one store.
         let _ = self.0.set(Box::new(move || store.figures()));
     }
 
-    pub fn figures(&self) -> StoreFigures {
-        self.0.get().map_or_else(StoreFigures::default, |figures| figures())
+    pub fn figures(&self) -> StoreMetrics {
+        self.0.get().map_or_else(StoreMetrics::default, |figures| figures())
     }
 }
 
@@ -163,7 +163,7 @@ impl Default for Metrics {
             closing_rounds: Counter::default(),
             projection: ProjectionMetrics::default(),
             search: SearchMetrics::default(),
-            store: StoreWatch::default(),
+            store: StoreStatsSource::default(),
             connections_refused: Counter::default(),
             connections: Family::default(),
         }

@@ -98,7 +98,7 @@ pub enum Command {
     /// The meta group's state from another node, because the local replica no longer follows.
     AdoptMeta(Arc<MetaState>),
     /// Take a local replica whose state is wrong out of service.
-    TakeOut { group: GroupId, replica: ReplicaId, fault: GroupFault },
+    TakeOutOfService { group: GroupId, replica: ReplicaId, fault: GroupFault },
     /// The stream to a peer was closed by the other side.
     PeerClosed(PeerId),
     /// [`Shared::health`] has changed.
@@ -130,7 +130,7 @@ impl Command {
             | Self::Transfer { group, .. }
             | Self::Consensus { group, .. }
             | Self::ImportState { group, .. }
-            | Self::TakeOut { group, .. } => map(group),
+            | Self::TakeOutOfService { group, .. } => map(group),
             Self::Enter { group, single_node, .. } => {
                 single_node.iter_mut().flat_map(|commit| &mut commit.1).chain([group]).for_each(map);
             }

@@ -48,7 +48,7 @@ impl Peers {
         let state =
             self.0.gossip_state.get_or_init(|| Mutex::new(GossipState { gossip, now: Duration::ZERO }));
         while let Some(links) = self.links() {
-            let before = self.sightings();
+            let before = self.member_liveness();
             let messages = {
                 let GossipState { gossip, now } = &mut *lock(state);
                 *now += tick;
@@ -63,7 +63,7 @@ impl Peers {
     }
 
     /// The other members' liveness, according to gossip.
-    pub fn sightings(&self) -> BTreeMap<PeerId, MemberLiveness> {
+    pub fn member_liveness(&self) -> BTreeMap<PeerId, MemberLiveness> {
         self.0.gossip_state.get().map(|state| lock(state).gossip.others().clone()).unwrap_or_default()
     }
 
@@ -106,7 +106,7 @@ impl Peers {
     }
 
     fn log_changes(&self, before: &BTreeMap<PeerId, MemberLiveness>) {
-        for (peer, MemberLiveness { health, .. }) in self.sightings() {
+        for (peer, MemberLiveness { health, .. }) in self.member_liveness() {
             if before.get(&peer).is_some_and(|before| before.health != health)
                 && let Some(member) = self.member_of(peer)
             {

@@ -82,7 +82,7 @@ impl LocalHello {
     }
 
     /// Advertises the data directory's format.
-    pub fn tell_format(&self, format: u32) {
+    pub fn set_data_dir_format(&self, format: u32) {
         self.0.write().expect("no holder of this lock panics").data_dir_format = format;
     }
 

@@ -585,7 +585,7 @@ impl Peers {
     }
 
     /// The hello of whichever node is at an address, or `None` without a valid response.
-    pub async fn who_answers(&self, address: &str) -> Option<PeerHello> {
+    pub async fn probe_address(&self, address: &str) -> Option<PeerHello> {
         let limit = self.0.config.network.connect_timeout * 2;
         let hello = timeout(limit, outbound::handshake(self, address, None)).await.ok()?.ok()?;
         PeerHello::parse(hello).ok()
@@ -602,7 +602,7 @@ impl Peers {
     }
 
     /// Whether a peer is connected and supports this feature level.
-    pub fn can_do(&self, peer: PeerId, level: FeatureLevel) -> bool {
+    pub fn supports_level(&self, peer: PeerId, level: FeatureLevel) -> bool {
         let can = |member: Arc<Member>| {
             member.queue.is_connected() && FeatureLevel::common(member.level.load(Ordering::Relaxed)) >= level
         };

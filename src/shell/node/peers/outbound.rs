@@ -10,7 +10,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
         credentials::Signed,
-        failure::is_about_tls,
+        failure::is_tls_failure,
         path::{Path, Tunnel},
         serve::endpoint,
         tls::{error_chain, status_chain},
@@ -63,7 +63,7 @@ impl Attempt {
                 Some(reason) => Self::Ousted(reason),
                 None => Self::of_refusal(error),
             },
-            None if is_about_tls(status) => {
+            None if is_tls_failure(status) => {
                 let what = format!(
                     "TLS with node {} at {} fails: {}",
                     record.node_id,

@@ -48,7 +48,7 @@ use tokio::{
 
 use super::{
     routing::Router,
-    writes::{OwnSession, Pipeline, Session, Write, failed},
+    writes::{NodeSession, Pipeline, Session, Write, failed},
 };
 
 /// The log's place in a data directory.
@@ -65,7 +65,7 @@ pub struct Queue {
     requests: mpsc::Sender<Request>,
     counts: Arc<Counts>,
     router: Arc<Router>,
-    own_session: Arc<OwnSession>,
+    own_session: Arc<NodeSession>,
     /// Counts the writes that came without a session.
     sessionless: Arc<AtomicU64>,
 }
@@ -115,7 +115,7 @@ pub struct QueueSettings {
 
 impl Queue {
     /// Starts the queue, which also delivers the writes left from before a restart.
-    pub fn start(settings: QueueSettings, router: Arc<Router>, own_session: Arc<OwnSession>) -> Self {
+    pub fn start(settings: QueueSettings, router: Arc<Router>, own_session: Arc<NodeSession>) -> Self {
         let (requests, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);
         let counts = Arc::<Counts>::default();
         // The queue must not look empty until the worker has read the log.
@@ -174,7 +174,10 @@ impl Queue {
     ///
     /// # Errors
     /// If the operation was not enqueued.
-    pub async fn take_own(&self, operation: GraphOperation) -> Result<ClientResponse, ClusterError> {
+    pub async fn enqueue_sessionless(
+        &self,
+        operation: GraphOperation,
+    ) -> Result<ClientResponse, ClusterError> {
         let session = self.own_session()?;
         self.send(Write::new(session, operation, None))?.answer(self.router.deadline).await
     }

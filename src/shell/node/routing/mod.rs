@@ -206,7 +206,7 @@ impl Router {
         Ok(self.lookup(partition, &cids, Vec::new(), options).await?.generations)
     }
 
-    /// Like [`Self::live_generations`], for a cluster with transactions: see [`target_life`](kotoba_graph::single::target_life).
+    /// Like [`Self::live_generations`], for a cluster with transactions: see [`target_generation_at`](kotoba_graph::single::target_generation_at).
     pub async fn target_lives(
         &self,
         partition: PartitionId,

@@ -43,7 +43,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError>;
     /// The generations of nodes; 0 for one that is not live.
     fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError>;
-    /// The generations of edge targets, for edge writes: see [`target_life`](kotoba_graph::single::target_life).
+    /// The generations of edge targets, for edge writes: see [`target_generation_at`](kotoba_graph::single::target_generation_at).
     fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError>;
     /// For each generation that a node of this partition has started, whether it is still live.
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError>;

@@ -51,7 +51,7 @@ pub(crate) fn found<S: GraphStore>(
     group: GroupId,
     position: Position,
 ) -> Result<(u128, Seal), StoreError> {
-    store.end_group(group)?;
+    store.drop_group(group)?;
     let digest = match position {
         _ if group.is_control() => commit_row(store, group, ControlState::EMPTY.encode(), position)?,
         GENESIS => GraphMachine::create_at_level(store, group, position, FOUNDING_LEVEL)?.digest(),
@@ -122,7 +122,7 @@ pub(crate) fn remove<S: GraphStore>(store: &S, group: GroupId) -> Result<bool, S
     if is_empty && scanned.is_ok() {
         return Ok(false);
     }
-    store.end_group(group)?;
+    store.drop_group(group)?;
     Ok(!mutant!(ReplicaDeletionNotDurable))
 }
 
@@ -167,9 +167,9 @@ impl<S: GraphStore> Machine<S> {
     }
 
     /// Shares the cache of live nodes with other machines.
-    pub(crate) fn remember_in(&mut self, nodes: &Arc<SharedLiveNodes>) {
+    pub(crate) fn share_live_nodes(&mut self, nodes: &Arc<SharedLiveNodes>) {
         if let Kind::Graph(machine) = &mut self.kind {
-            machine.remember_in(Arc::clone(nodes));
+            machine.share_live_nodes(Arc::clone(nodes));
         }
     }
 

@@ -43,7 +43,7 @@ impl MapFile {
         }
         let (path, state) = (self.data_dir.join(NAME), meta.encode());
         // Overwrite in place: the store has the state while this copy is torn.
-        let written = fs::patiently(|| File::create(&path)).and_then(|mut file| {
+        let written = fs::retry_on_fd_exhaustion(|| File::create(&path)).and_then(|mut file| {
             file.write_all(&[&state[..], &crc32fast::hash(&state).to_le_bytes()].concat())
                 .and_then(|()| file.sync_all())
         });
@@ -57,7 +57,7 @@ impl MapFile {
             }
         }
         if std::mem::replace(&mut self.written, version).is_none() || written.is_err() {
-            fs::patiently(|| File::open(&self.data_dir))?.sync_all()?;
+            fs::retry_on_fd_exhaustion(|| File::open(&self.data_dir))?.sync_all()?;
         }
         Ok(())
     }

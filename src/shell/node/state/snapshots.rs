@@ -319,7 +319,7 @@ pub(crate) fn write_snapshot<V: ReadView>(
 
 /// Returns the file's length.
 pub(crate) fn write_frames<V: ReadView>(frames: snapshot::Export<V>, path: &Path) -> Result<u64, String> {
-    let file = fs::patiently(|| File::create(path)).map_err(|error| error.to_string())?;
+    let file = fs::retry_on_fd_exhaustion(|| File::create(path)).map_err(|error| error.to_string())?;
     let mut file = io::BufWriter::new(file);
     let mut bytes = 0;
     for frame in frames {
@@ -332,7 +332,7 @@ pub(crate) fn write_frames<V: ReadView>(frames: snapshot::Export<V>, path: &Path
 }
 
 fn read_at(path: &Path, offset: u64, length: u64) -> io::Result<Bytes> {
-    let mut file = fs::patiently(|| File::open(path))?;
+    let mut file = fs::retry_on_fd_exhaustion(|| File::open(path))?;
     file.seek(SeekFrom::Start(offset))?;
     let length = usize::try_from(length).map_err(|_| io::ErrorKind::InvalidInput)?;
     let mut bytes = vec![0; length];
@@ -343,13 +343,13 @@ fn read_at(path: &Path, offset: u64, length: u64) -> io::Result<Bytes> {
 fn write_at(path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.create(true).write(true).truncate(offset == 0);
-    let mut file = fs::patiently(|| options.open(path))?;
+    let mut file = fs::retry_on_fd_exhaustion(|| options.open(path))?;
     file.seek(SeekFrom::Start(offset))?;
     file.write_all(bytes)
 }
 
 fn read_whole(path: &Path, group: GroupId) -> Result<Position, ImportError> {
-    let mut file = io::BufReader::new(fs::patiently(|| File::open(path))?);
+    let mut file = io::BufReader::new(fs::retry_on_fd_exhaustion(|| File::open(path))?);
     Ok(snapshot::check(group, &mut file)?.position)
 }
 
@@ -358,9 +358,9 @@ fn accept(path: &Path, group: GroupId, position: Position) -> Result<(), ImportE
     if read_whole(path, group)? != position {
         return Err(ImportError::Damaged(OTHER_POSITION));
     }
-    fs::patiently(|| File::open(path))?.sync_all()?;
+    fs::retry_on_fd_exhaustion(|| File::open(path))?.sync_all()?;
     if let Some(dir) = path.parent().filter(|_| !mutant!(ReceivedSnapshotDirNotSynced)) {
-        fs::patiently(|| File::open(dir))?.sync_all()?;
+        fs::retry_on_fd_exhaustion(|| File::open(dir))?.sync_all()?;
     }
     Ok(())
 }
@@ -377,7 +377,7 @@ pub(crate) fn import<S: GraphStore>(
     position: Position,
     path: &Path,
 ) -> Result<(), ImportError> {
-    let mut file = io::BufReader::new(fs::patiently(|| File::open(path))?);
+    let mut file = io::BufReader::new(fs::retry_on_fd_exhaustion(|| File::open(path))?);
     if SnapshotHeader::read(&mut file)?.position != position {
         return Err(ImportError::Damaged(OTHER_POSITION));
     }

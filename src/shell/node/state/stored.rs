@@ -97,7 +97,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
 
     fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError> {
         self.with_view(partition, |view| {
-            let living = |cid: &Cid| read::living_generation(view, self.group(partition), *cid);
+            let living = |cid: &Cid| read::live_generation_of(view, self.group(partition), *cid);
             cids.iter().map(|cid| Ok(living(cid)?.map_or(0, |generation| generation.0))).collect()
         })
     }
@@ -105,7 +105,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
         self.with_view(partition, |view| {
             let generation = |&(node, timestamp)| {
-                graph::single::target_life(
+                graph::single::target_generation_at(
                     view,
                     self.group(partition),
                     node,
@@ -117,7 +117,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
-        self.with_view(partition, |view| read::which_live(view, self.group(partition), lives))
+        self.with_view(partition, |view| read::are_generations_live(view, self.group(partition), lives))
     }
 
     fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError> {
@@ -187,8 +187,8 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         let group = self.group(partition);
         let mut marks = Default::default();
         let page = self.with_view(partition, |view| match wanted {
-            ScanFilter::All => read::marked_of_kind(view, group, None, &page, &mut marks),
-            ScanFilter::Kind(kind) => read::marked_of_kind(view, group, Some(*kind), &page, &mut marks),
+            ScanFilter::All => read::live_with_marks(view, group, None, &page, &mut marks),
+            ScanFilter::Kind(kind) => read::live_with_marks(view, group, Some(*kind), &page, &mut marks),
             ScanFilter::Keys(keys) => read::by_keys(view, group, keys, &page),
             ScanFilter::Property { name, value } => match self.store.by_index(group, name, value, &page)? {
                 Some(found) => Ok(found),
@@ -379,7 +379,7 @@ fn local_edges(page: PageOf<EdgeRef>) -> PageOf<LocalEdge> {
 fn failed(partition: PartitionId) -> impl FnOnce(StoreError) -> ClusterError {
     move |error| {
         let code = match error {
-            StoreError::Io { .. } if error.lacks_files() => ErrorCode::Busy,
+            StoreError::Io { .. } if error.is_fd_exhaustion() => ErrorCode::Busy,
             StoreError::Io { .. } => ErrorCode::DiskFailed,
             StoreError::Full { .. } => ErrorCode::DiskFull,
             StoreError::Damaged(_) => ErrorCode::DataDirDamaged,

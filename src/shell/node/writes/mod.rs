@@ -15,4 +15,4 @@ pub(crate) use forwarded::ForwardedWrites;
 pub use outcome::failed;
 pub use pipeline::Pipeline;
 pub use prepare::{Session, Write};
-pub use session::{OwnSession, Turn};
+pub use session::{NodeSession, Turn};

@@ -2,7 +2,7 @@
 
 use kotoba_consensus::raft::Refusal;
 use kotoba_db_cluster_proto::v1::ClientResponse;
-use kotoba_graph::{GraphError, Receipt, single::Report, transaction::answer_bytes};
+use kotoba_graph::{GraphError, Receipt, single::Report, transaction::encode_answer};
 use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, Effect, ErrorCode, Retry},
@@ -138,7 +138,7 @@ pub(super) fn answer(session: &Session, partition: PartitionId, applied: &Applie
             client_id: session.client_id.clone(),
             request_id: session.request_id,
             success: true,
-            transaction: answer_bytes(answer),
+            transaction: encode_answer(answer),
             ..ClientResponse::default()
         },
         AppliedOutcome::Meta(_) | AppliedOutcome::Verify => {

@@ -491,7 +491,7 @@ impl Pipeline {
     fn answer(&mut self, token: u64, mut response: ClientResponse) {
         self.router.add_routing_hints(&mut response);
         let deadline = self.writes.remove(&token).map(|in_flight| in_flight.deadline);
-        self.count(deadline, Ending::done_if(response.success));
+        self.count(deadline, Ending::from_success(response.success));
         self.answers.push_back(response);
     }
 

@@ -24,7 +24,7 @@ const SPAN_MAX: u64 = if cfg!(test) { 16 } else { SESSION_OUTCOMES_MAX as u64 / 
 
 /// A session of this process, with a unique client id.
 #[derive(Debug, Default)]
-pub struct OwnSession {
+pub struct NodeSession {
     client_id: OnceLock<String>,
     ids: Mutex<Ids>,
     ended: Notify,
@@ -39,11 +39,11 @@ struct Ids {
 /// A request's slot in the session, held until it is dropped.
 #[derive(Debug)]
 pub struct Turn<'a> {
-    owner: &'a OwnSession,
+    owner: &'a NodeSession,
     session: Session,
 }
 
-impl OwnSession {
+impl NodeSession {
     /// Reserves the next request id, waiting while the window is full.
     ///
     /// # Errors
@@ -127,7 +127,7 @@ mod tests {
 
     #[tokio::test]
     async fn ids_rise_and_wait_for_the_oldest_request() {
-        let session = OwnSession::default();
+        let session = NodeSession::default();
         let oldest = session.turn().await.expect("there are random bytes");
         assert_eq!((oldest.session().request_id, oldest.session().acked_below), (1, 1));
         for expected in 2..=SPAN_MAX {

@@ -4,14 +4,14 @@ use std::{fmt, net::SocketAddr};
 
 use super::tls::Tls;
 #[cfg(not(madsim))]
-use super::tls::{RELOAD_INTERVAL, drivers::DriversTls};
+use super::tls::{RELOAD_INTERVAL, drivers::BoltTls};
 
 /// Where a node listens, and with which certificates.
 #[derive(Clone)]
 pub struct Exposure {
     pub grpc: (SocketAddr, Option<Tls>),
     #[cfg(not(madsim))]
-    pub bolt: Option<(SocketAddr, Option<DriversTls>)>,
+    pub bolt: Option<(SocketAddr, Option<BoltTls>)>,
 }
 
 impl fmt::Debug for Exposure {
@@ -47,7 +47,7 @@ impl Exposure {
         });
         let all = plain.into_iter().chain(self.grpc.1.iter().flat_map(Tls::warnings));
         #[cfg(not(madsim))]
-        let all = all.chain(self.bolt.iter().flat_map(|(_, tls)| tls).flat_map(DriversTls::warnings));
+        let all = all.chain(self.bolt.iter().flat_map(|(_, tls)| tls).flat_map(BoltTls::warnings));
         all.collect()
     }
 

@@ -14,14 +14,14 @@ pub fn from_status(status: &Status, address: &str) -> ClusterError {
         return ClusterError::from_wire(code, status.message());
     }
     let what = || format!("node {address}: {}", describe(status));
-    match how_far(status) {
+    match delivery_state(status) {
         DeliveryState::NoConnection => return ClusterError::new(ErrorCode::Unavailable, what()),
         DeliveryState::NoSecureConnection => return ClusterError::new(ErrorCode::Tls, what()),
         DeliveryState::ClosedBeforeSending => {
             let what = format!("node {address} closed the connection before it took the request");
             return ClusterError::new(ErrorCode::Unavailable, what);
         }
-        DeliveryState::PerhapsSent => {}
+        DeliveryState::MaybeSent => {}
     }
     match status.code() {
         Code::InvalidArgument => ClusterError::new(ErrorCode::MalformedValue, what()),
@@ -55,11 +55,11 @@ pub enum DeliveryState {
     /// The connection closed while the request was still queued.
     ClosedBeforeSending,
     /// The node may have received the request.
-    PerhapsSent,
+    MaybeSent,
 }
 
 /// Derives the delivery state from the status's source chain. A status that a node sent has no source.
-pub fn how_far(status: &Status) -> DeliveryState {
+pub fn delivery_state(status: &Status) -> DeliveryState {
     let causes = || std::iter::successors(status.source(), |&cause| cause.source());
     if causes().any(|cause| cause.is::<ConnectError>()) {
         return if causes().any(is_tls_error) {
@@ -75,7 +75,7 @@ pub fn how_far(status: &Status) -> DeliveryState {
     if causes().any(|cause| is_tls_error(cause) && is_certificate_alert(&cause.to_string())) {
         return DeliveryState::NoSecureConnection;
     }
-    DeliveryState::PerhapsSent
+    DeliveryState::MaybeSent
 }
 
 /// Whether a TLS alert rejects this side's certificate. With TLS 1.3 the alert may arrive after requests were sent, but the peer has read
@@ -97,13 +97,13 @@ fn is_certificate_alert(alert: &str) -> bool {
 }
 
 /// Whether a call failed because one side does not accept the other's certificate, or speaks no TLS.
-pub fn is_about_tls(status: &Status) -> bool {
+pub fn is_tls_failure(status: &Status) -> bool {
     std::iter::successors(status.source(), |&cause| cause.source()).any(is_tls_error)
 }
 
 /// Whether an established connection closed before the response arrived.
 pub(crate) fn is_closed(status: &Status) -> bool {
-    status.source().is_some() && how_far(status) != DeliveryState::NoConnection
+    status.source().is_some() && delivery_state(status) != DeliveryState::NoConnection
 }
 
 /// rustls reports its errors as `InvalidData`, which the OS never returns while connecting.

@@ -57,14 +57,14 @@ fn fits(value: &Value, kind: &str) -> bool {
         }
         (Value::String(text), "float") => matches!(text.as_str(), "NaN" | "inf" | "-inf"),
         (Value::String(text), _) => {
-            TEMPORAL.contains(&kind) && stored_time(kind, text).as_ref() == Some(text)
+            TEMPORAL.contains(&kind) && canonical_time_text(kind, text).as_ref() == Some(text)
         }
         _ => false,
     }
 }
 
 /// The canonical text of an ISO 8601 value.
-pub fn stored_time(kind: &str, text: &str) -> Option<String> {
+pub fn canonical_time_text(kind: &str, text: &str) -> Option<String> {
     temporal::to_text(&temporal::from_external_text(kind, text)?)
 }
 

@@ -85,12 +85,13 @@ impl Shared {
     }
 
     fn close_reports(&self, serving: &Serving) {
-        let (absent, sightings) = (serving.router.handle.shared.absent(), serving.router.peers.sightings());
+        let (absent, member_liveness) =
+            (serving.router.handle.shared.absent(), serving.router.peers.member_liveness());
         // The application may know of a failure before gossip can.
         let grace =
             self.membership.failure_timeout.saturating_add(self.membership.failure_detection_interval);
         self.failures.open().retain(|peer, report| {
-            let is_missing = sightings.get(peer).is_some_and(|seen| seen.health != Health::Alive);
+            let is_missing = member_liveness.get(peer).is_some_and(|seen| seen.health != Health::Alive);
             !absent.contains(peer) && (is_missing || report.reported_at.elapsed() < grace)
         });
     }

@@ -63,7 +63,7 @@ impl ReplicationManager {
         let serving = services.serving()?;
         self.check_member(serving, primary)?;
         let operation = convert::canonical(operation, OperationDetails::default())?;
-        let taken = serving.queue.take_own(operation).await?;
+        let taken = serving.queue.enqueue_sessionless(operation).await?;
         Some(taken.result_cid).filter(|cid| !cid.is_empty()).map(|cid| convert::cid(&cid)).transpose()
     }
 

@@ -264,9 +264,9 @@ impl Shared {
     fn observe(&self, serving: &Serving, epoch: &mut u64) {
         let handle = &serving.router.handle;
         let meta = handle.meta();
-        let sightings = serving.router.peers.sightings();
+        let member_liveness = serving.router.peers.member_liveness();
         let others = meta.active().filter(|(peer, _)| *peer != handle.shared.peer).map(|(peer, member)| {
-            let sighting = sightings.get(&peer).copied().unwrap_or_default();
+            let sighting = member_liveness.get(&peer).copied().unwrap_or_default();
             let is_connected = serving.router.peers.is_connected(peer);
             (member.node.clone(), Report { health: sighting.health, heard: sighting.heard, is_connected })
         });

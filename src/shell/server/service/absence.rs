@@ -112,8 +112,11 @@ impl Services {
 impl Serving {
     /// The members that gossip has marked as failed.
     pub(crate) fn failed_members(&self) -> BTreeSet<PeerId> {
-        let sightings = self.router.peers.sightings().into_iter();
-        sightings.filter(|(_, liveness)| liveness.health == Health::Failed).map(|(peer, _)| peer).insert_all()
+        let member_liveness = self.router.peers.member_liveness().into_iter();
+        member_liveness
+            .filter(|(_, liveness)| liveness.health == Health::Failed)
+            .map(|(peer, _)| peer)
+            .insert_all()
     }
 
     /// Warnings for `status`. Only the meta group's leader has any, so that each is shown once.
@@ -142,7 +145,7 @@ impl Serving {
         for (peer, member) in meta.active() {
             let (node, has_failed) = (&member.node, failed.contains(&peer));
             if observation.absent.contains(&peer) {
-                let held = meta.map.partitions().filter(|group| group.living_at(peer).is_some()).count();
+                let held = meta.map.partitions().filter(|group| group.hosted_at(peer).is_some()).count();
                 let replicas = match outstanding[&peer].to_give {
                     0 if held == 0 => {
                         "it holds no partition until it has returned and stayed healthy".to_owned()
@@ -172,8 +175,9 @@ impl Serving {
         let shared = &self.router.handle.shared;
         let (own, sick) = (shared.peer, shared.health.borrow().sick.clone());
         let sickness = |peer| sick.get(&peer).copied();
-        let sightings = self.router.peers.sightings().into_iter();
-        let others = sightings.map(|(peer, liveness)| (peer, Presence::of_peer(&liveness, sickness(peer))));
+        let member_liveness = self.router.peers.member_liveness().into_iter();
+        let others =
+            member_liveness.map(|(peer, liveness)| (peer, Presence::of_peer(&liveness, sickness(peer))));
         let presence = others.chain([(own, Presence::of(sickness(own)))]).insert_all();
         Observation { own, state, absent: shared.absent(), presence }
     }

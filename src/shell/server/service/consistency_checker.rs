@@ -253,7 +253,7 @@ impl Services {
         handle.shared.metrics.differed.inc();
         let what = format!("its state at log index {marker} is not that of a majority of the replicas");
         let fault = GroupFault::new(ErrorCode::DataDirDamaged, what);
-        let command = Command::TakeOut { group: partition.group(), replica, fault };
+        let command = Command::TakeOutOfService { group: partition.group(), replica, fault };
         handle.send(command).await.map_err(|error| of_request(error, partition))
     }
 }

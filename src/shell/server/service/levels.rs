@@ -27,7 +27,7 @@ impl Services {
     }
 
     async fn check_supports(&self, member: &Member, level: FeatureLevel) -> Result<(), ClusterError> {
-        let hello = self.serving()?.router.peers.who_answers(&member.address).await;
+        let hello = self.serving()?.router.peers.probe_address(&member.address).await;
         let is_ready = hello.is_some_and(|hello| {
             hello.incarnation == member.incarnation
                 && hello.level >= level

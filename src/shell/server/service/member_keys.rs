@@ -46,7 +46,7 @@ impl Services {
                     if peer == router.handle.shared.peer {
                         found.push((member.incarnation, router.peers.own_key()));
                     } else if router.peers.is_connected(peer)
-                        && let Some(hello) = router.peers.who_answers(&member.address).await
+                        && let Some(hello) = router.peers.probe_address(&member.address).await
                         && hello.incarnation == member.incarnation
                     {
                         found.extend(hello.public_key.map(|key| (member.incarnation, key)));

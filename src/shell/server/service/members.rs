@@ -382,7 +382,8 @@ impl Services {
         };
         let (meta, absent) = (router.handle.meta(), router.handle.shared.absent());
         let plan = router.handle.shared.plan(&meta, &absent);
-        let mut answer = Response::new(list_of(&meta, &plan, &self.reachable()?, &router.peers.sightings()));
+        let mut answer =
+            Response::new(list_of(&meta, &plan, &self.reachable()?, &router.peers.member_liveness()));
         answer.get_mut().partition_count = self.serving()?.transactions.current().layout().partitions;
         for member in absent.iter().filter_map(|peer| meta.members.get(peer)) {
             absence::append(answer.metadata_mut(), &member.node);
@@ -469,7 +470,7 @@ fn list_of(
     meta: &MetaState,
     plan: &Plan<'_>,
     reachable: &BTreeSet<PeerId>,
-    sightings: &BTreeMap<PeerId, MemberLiveness>,
+    member_liveness: &BTreeMap<PeerId, MemberLiveness>,
 ) -> v1::ListMembersResponse {
     let outstanding = plan.outstanding();
     let member = |(peer, member): (PeerId, &Member)| {
@@ -486,7 +487,7 @@ fn list_of(
             address: member.address.clone(),
             role: role_to_wire(member.role).into(),
             state: if reachable.contains(&peer) { "up" } else { "unreachable" }.into(),
-            health: sightings.get(&peer).map_or(Health::Alive, |seen| seen.health).name().into(),
+            health: member_liveness.get(&peer).map_or(Health::Alive, |seen| seen.health).name().into(),
             votes: held(|group| &group.replicas),
             copies: held(|group| &group.learners),
             to_receive,

@@ -182,7 +182,7 @@ impl Services {
 
     /// Approves, for an admin, the empty data directory at `address` as the replacement of a member.
     pub(super) async fn approve_replacement(&self, node: &NodeId, address: &str) -> Result<(), ClusterError> {
-        let found = self.serving()?.router.peers.who_answers(address).await;
+        let found = self.serving()?.router.peers.probe_address(address).await;
         let waiting = found.filter(|hello| hello.is_waiting_as(node));
         let key = waiting.and_then(|hello| Some((hello.incarnation, hello.public_key?)));
         let _guard = self.0.membership_lock.lock().await;
@@ -191,7 +191,7 @@ impl Services {
 
     /// Checks that a new node is reachable at its advertised address, since replicas will be sent there. Returns its key.
     async fn check_reachable(&self, joiner: &Joiner) -> Result<Option<PublicKey>, ClusterError> {
-        let found = self.serving()?.router.peers.who_answers(&joiner.address).await;
+        let found = self.serving()?.router.peers.probe_address(&joiner.address).await;
         if let Some(hello) = found.filter(|hello| hello.incarnation == joiner.incarnation) {
             return Ok(hello.public_key);
         }
@@ -209,7 +209,7 @@ impl Services {
         let is_alive = old == router.handle.shared.peer
             || router
                 .peers
-                .who_answers(&member.address)
+                .probe_address(&member.address)
                 .await
                 .is_some_and(|hello| hello.incarnation == member.incarnation);
         if is_alive {
@@ -233,7 +233,7 @@ impl Services {
         let duplicate_address = if peer == router.handle.shared.peer {
             (self.address() != joiner.address).then(|| self.address().to_owned())
         } else {
-            let answers = router.peers.who_answers(&member.address).await;
+            let answers = router.peers.probe_address(&member.address).await;
             // The same node may answer at both addresses.
             answers
                 .filter(|hello| hello.incarnation == joiner.incarnation && hello.address != joiner.address)

@@ -22,7 +22,7 @@ use kotoba_node::{
 use kotoba_placement::{MetaState, PartitionId, health::HealthView};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, process, tasks};
-use kotoba_store::graph_store::StoreFigures;
+use kotoba_store::graph_store::StoreMetrics;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric, prometheus_text},
@@ -55,7 +55,7 @@ struct NodeSnapshot {
     violated_constraints: usize,
     log_bytes: u64,
     log_segments: u64,
-    store: StoreFigures,
+    store: StoreMetrics,
     peers: PeerCounters,
     history: Option<Usage>,
     is_erasure_pending: bool,
@@ -348,7 +348,7 @@ impl Collector for NodeSnapshot {
             "1 while this node's files may hold erased data",
             self.is_erasure_pending,
         )?;
-        let StoreFigures { buffered_bytes, waits, flushes, merges, disk_bytes, .. } = self.store;
+        let StoreMetrics { buffered_bytes, waits, flushes, merges, disk_bytes, .. } = self.store;
         writer.gauge("store_buffer_bytes", "Bytes of the graph that are in memory only", buffered_bytes)?;
         writer.gauge("store_disk_bytes", "Bytes of the graph store's tables", disk_bytes)?;
         writer.counter("store_waits", "Batches that waited for room in the graph store's memory", waits)?;

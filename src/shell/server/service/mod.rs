@@ -64,7 +64,7 @@ use kotoba_node::{
     routing::Router,
     state::views::VerifyViews,
     users::Users,
-    writes::OwnSession,
+    writes::NodeSession,
 };
 use kotoba_placement::{NodeId, database::LayoutId};
 use kotoba_rpc::{
@@ -98,7 +98,7 @@ pub struct Serving {
     pub databases: Arc<Databases>,
     pub(crate) transactions: Arc<TransactionManager>,
     /// The client session for writes that come without one.
-    pub(crate) own_session: Arc<OwnSession>,
+    pub(crate) own_session: Arc<NodeSession>,
     users: Arc<Users>,
     slow: Arc<SlowStatements>,
     logs: Logs,
@@ -111,7 +111,7 @@ pub struct Serving {
 impl Serving {
     pub(crate) fn new(
         router: Arc<Router>,
-        own_session: Arc<OwnSession>,
+        own_session: Arc<NodeSession>,
         verify: Arc<dyn VerifyViews>,
         queue: Queue,
         databases: Arc<Databases>,
@@ -304,7 +304,7 @@ impl ClusterService for Services {
         let user = Permit::user_of(&request);
         let details = CallDetails::of(&request);
         let result = self.of(&request).do_execute(request.into_inner(), &user).await;
-        stopwatch.stop(Ending::done_if(result.as_ref().is_ok_and(|response| response.success)));
+        stopwatch.stop(Ending::from_success(result.as_ref().is_ok_and(|response| response.success)));
         if let (Some(details), Ok(response)) = (details, &result) {
             _ = details.subject.set(response.result_cid.clone());
             _ = details.error_code.set(response.error_code.clone());
@@ -542,7 +542,8 @@ impl TransactionService for Services {
     }
 
     async fn draw(&self, request: Request<v1::DrawRequest>) -> Result<Response<v1::DrawResponse>, Status> {
-        let drawn = async { self.of(&request).serving()?.transactions.answer_draw(request).await };
+        let drawn =
+            async { self.of(&request).serving()?.transactions.serve_timestamp_request(request).await };
         drawn.await.map_err(|error| refused(&error))
     }
 
@@ -558,7 +559,10 @@ impl TransactionService for Services {
         request: Request<v1::SetRegisterRequest>,
     ) -> Result<Response<v1::SetRegisterResponse>, Status> {
         answer(
-            async { self.of(&request).serving()?.transactions.answer_set(request.into_inner()).await }.await,
+            async {
+                self.of(&request).serving()?.transactions.serve_set_register(request.into_inner()).await
+            }
+            .await,
         )
     }
 

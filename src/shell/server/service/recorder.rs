@@ -125,7 +125,7 @@ impl StatementRecorder {
         }
         let Some(took) = self.worked.take() else { return };
         let (ending, is_slow, whole) =
-            (Ending::done_if(outcome == OK), took >= self.logs.slow_threshold, self.whole.take());
+            (Ending::from_success(outcome == OK), took >= self.logs.slow_threshold, self.whole.take());
         self.databases.default.router.handle.shared.metrics.calls.count(self.call, took, ending);
         self.databases.statistics.record(
             (Arc::clone(&self.database), Arc::clone(self.counted_as.as_ref().unwrap_or(&self.outline))),

@@ -81,7 +81,7 @@ impl ReplicaRepair {
         if !hints.values().any(|hint| hint.fault().is_some()) {
             return Vec::new();
         }
-        let living = meta.map.living_at(handle.shared.peer);
+        let living = meta.map.hosted_at(handle.shared.peer);
         let mut damaged: Vec<_> = living
             .filter(|(group, replica)| is_damaged(*group) && self.replaced.get(group) != Some(replica))
             .collect();
@@ -148,7 +148,7 @@ impl ReplicaRepair {
         let meta = MetaGroup::decode(&result.into_inner().meta_state).map_err(unreadable)?;
         let own = router.handle.shared.peer;
         let is_new = |living: ReplicaId| living != replica;
-        if meta.state().map.group(GroupId::META).and_then(|group| group.living_at(own)).is_some_and(is_new) {
+        if meta.state().map.group(GroupId::META).and_then(|group| group.hosted_at(own)).is_some_and(is_new) {
             return Ok(meta);
         }
         Err(ClusterError::new(ErrorCode::Unavailable, "the node that was asked has not heard of it yet"))
@@ -156,7 +156,7 @@ impl ReplicaRepair {
 
     /// Adopts the meta state from another node. It is persisted first, so that a restart cannot mistake the new replica for the old one.
     async fn adopt(&self, meta: MetaGroup, identity: &mut Identity) -> Result<(), ClusterError> {
-        identity.follow_anew(meta.encode())?;
+        identity.reset_meta_state(meta.encode())?;
         let handle = &self.services.serving()?.router.handle;
         if let Some(meta) = handle.shared.learn_meta(meta) {
             // A stopping node loads the persisted state at its next start.

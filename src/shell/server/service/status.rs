@@ -286,8 +286,9 @@ async fn readiness_blockers(serving: &Serving) -> Vec<String> {
 /// node would stop all statements.
 fn is_raising_first_level(serving: &Serving) -> bool {
     let (router, offered) = (&serving.router, serving.router.peers.offered_level());
-    let is_older =
-        |peer| router.peers.can_do(peer, FeatureLevel::FIRST) && !router.peers.can_do(peer, offered);
+    let is_older = |peer| {
+        router.peers.supports_level(peer, FeatureLevel::FIRST) && !router.peers.supports_level(peer, offered)
+    };
     router.routing.level() == FeatureLevel::FIRST
         && offered > FeatureLevel::FIRST
         && serving.began.elapsed() < FIRST_RAISE_MAX

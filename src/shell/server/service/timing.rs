@@ -29,7 +29,7 @@ impl<'a> Stopwatch<'a> {
 
     /// Stops with the result's outcome, and returns the result.
     pub(super) fn stop_with<T, E>(self, result: Result<T, E>) -> Result<T, E> {
-        self.stop(Ending::done_if(result.is_ok()));
+        self.stop(Ending::from_success(result.is_ok()));
         result
     }
 }

@@ -77,14 +77,14 @@ impl Upgrade {
     /// Whether every other member is connected and supports this node's level.
     fn all_support(&self) -> bool {
         let (own, level) = (self.handle.shared.peer, self.hello.offered());
-        self.handle.meta().followers().all(|peer| peer == own || self.peers.can_do(peer, level))
+        self.handle.meta().followers().all(|peer| peer == own || self.peers.supports_level(peer, level))
     }
 
     async fn mark(&self) -> Result<(), ClusterError> {
         let (data_dir, level) = (self.data_dir.clone(), self.hello.offered());
         let marked = tasks::blocking(move || Identity::mark(&data_dir, level)).await;
         marked.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
-        self.hello.tell_format(format_of(level));
+        self.hello.set_data_dir_format(format_of(level));
         tracing::info!(
             "every member can do feature level {}: no older program opens this data directory from now on",
             level

@@ -141,7 +141,7 @@ async fn run_stream(
                 match request {
                     Some(Ok(request)) if is_eventual(&request) => {
                         let stopwatch = Stopwatch::start(&shared, Call::ExecuteStream);
-                        let count = |response: &ClientResponse| stopwatch.stop(Ending::done_if(response.success));
+                        let count = |response: &ClientResponse| stopwatch.stop(Ending::from_success(response.success));
                         let taking = match &queue {
                             Ok(queue) => queue.take(request, &user).left_future(),
                             Err(error) => {

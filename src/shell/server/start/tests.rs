@@ -85,7 +85,7 @@ async fn a_node_whose_driver_has_ended_is_not_live() {
 
 #[tokio::test]
 async fn a_node_with_the_fault_of_a_dead_thread_is_not_live() {
-    is_not_live_after(|handle| Command::TakeOut {
+    is_not_live_after(|handle| Command::TakeOutOfService {
         group: GroupId::META,
         replica: handle.meta().map.groups[0].replicas[0].replica,
         fault: GroupFault::new(ErrorCode::Internal, "a thread panicked"),

@@ -10,7 +10,7 @@ use std::{
 
 use kotoba_db_cluster::{
     client::Client,
-    graph::{applied, transaction::left_of},
+    graph::{applied, transaction::transaction_leftovers},
     placement::{PartitionId, database::LayoutId},
     raft::GroupId,
     storage::graph_store::{GraphStore as _, KeyRange, Order, ReadView as _, RedbStore},
@@ -98,7 +98,7 @@ async fn look(
             {
                 return Err(format!("the store of {node} is behind in {group}").into());
             }
-            let (mut records, mut holders) = left_of(&view, global)?;
+            let (mut records, mut holders) = transaction_leftovers(&view, global)?;
             if let Some(unavailable) = unavailable {
                 let waits = |record: &Record| matches!(record, Record::Committed { others, .. } if others.contains(&unavailable));
                 records.retain(|(_, record)| group != unavailable && !waits(record));

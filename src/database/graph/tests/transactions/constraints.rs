@@ -7,7 +7,7 @@ use crate::{
     cut::Cut,
     guard::{CommitHeader, ConstraintSet, Deferred},
     read::{Page, by_keys},
-    single::{Extras, Report, UNDECIDED, target_life},
+    single::{Extras, Report, UNDECIDED, target_generation_at},
     snapshot::import_cut,
 };
 
@@ -33,7 +33,7 @@ impl Partition {
 
     fn answer(&mut self, payload: &[u8]) -> Done {
         self.apply(payload);
-        self.bench.machine.take_answers()[0].1.unwrap()
+        self.bench.machine.take_transaction_results()[0].1.unwrap()
     }
 
     fn apply_with_header(&mut self, header: &CommitHeader, entry: &Entry) -> Done {
@@ -146,7 +146,7 @@ fn a_target_reports_its_generation_at_an_edges_timestamp() {
     let node = partition.bench.ok(create_node("a")).cid;
     let lives = |partition: &Partition| {
         [0, 4, 5].map(|timestamp| {
-            target_life(&partition.bench.store, GROUP, node, Timestamp(timestamp)).unwrap().0
+            target_generation_at(&partition.bench.store, GROUP, node, Timestamp(timestamp)).unwrap().0
         })
     };
     assert_eq!(lives(&partition), [1; 3]);
@@ -182,7 +182,7 @@ fn a_cut_equals_the_snapshot_at_its_timestamp_and_lets_later_requests_execute_ag
     restored.bench.machine = GraphMachine::open(&restored.bench.store, GROUP).unwrap();
     assert_eq!(cut.clock, Timestamp(5));
     assert_eq!([a, early].map(|node| restored.seen(node, 9)), [Some(Value::Null), Some(Value::Null)]);
-    assert_eq!(transaction::left_of(&restored.bench.store, GROUP).unwrap(), Default::default());
+    assert_eq!(transaction::transaction_leftovers(&restored.bench.store, GROUP).unwrap(), Default::default());
     assert_eq!(restored.single(1, create_node("a"), &after(0)), created);
     assert!(restored.single(2, update_node(a, "x", 1), &after(0)).0.is_ok());
     assert_eq!(restored.seen(a, 9), Some(Value::Int(1)));

@@ -25,7 +25,7 @@ impl Partition {
         let (index, before) = (self.bench.machine.applied().index.next(), stored(&self.bench.store));
         self.bench.apply(&[(index, Term(1), &payload)]);
         self.bench.check_digest();
-        match self.bench.machine.take_answers()[..] {
+        match self.bench.machine.take_transaction_results()[..] {
             [(_, Ok(Done::Imported(created, _)))] => Some(created),
             [(_, Ok(Done::Refused))] if stored(&self.bench.store) == before => None,
             ref other => panic!("{other:?}"),

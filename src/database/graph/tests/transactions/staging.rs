@@ -3,7 +3,7 @@
 use kotoba_base::limits::TRANSACTION_CHUNK_BYTES;
 
 use super::*;
-use crate::transaction::left_of;
+use crate::transaction::transaction_leftovers;
 
 fn partition() -> Partition {
     Partition { bench: Bench::at_level(FeatureLevel::STAGED_COMMITS), requests: 0 }
@@ -24,7 +24,7 @@ fn large_nodes(count: i64) -> (Vec<Cid>, Vec<Write>) {
 }
 
 fn is_clean(partition: &Partition) -> bool {
-    left_of(&partition.bench.store, GROUP).unwrap() == Default::default()
+    transaction_leftovers(&partition.bench.store, GROUP).unwrap() == Default::default()
 }
 
 #[test]

@@ -81,7 +81,7 @@ proptest! {
                     past.push(now);
                 }
                 Step::End(group) => {
-                    store.end_group(GroupId(u32::from(group))).unwrap();
+                    store.drop_group(GroupId(u32::from(group))).unwrap();
                     now.retain(|key, _| key[3] != group);
                     past.push(now);
                 }
@@ -164,7 +164,7 @@ fn the_disk_is_locked_while_it_is_open_and_given_back_when_groups_end() {
     store.persist().unwrap();
     let before = store.disk_bytes();
     assert!(before > 300_000);
-    store.end_group(GroupId(1)).unwrap();
+    store.drop_group(GroupId(1)).unwrap();
     assert_eq!(all(&store), []);
     // Further flushes trigger the compactions.
     for id in 0..40_u8 {
@@ -240,7 +240,7 @@ fn a_damaged_table_costs_only_the_groups_whose_rows_were_in_the_damaged_block() 
     batch.put(key.to_vec(), &b"x"[..]);
     assert!(matches!(store.commit(batch.clone()), Err(StoreError::Damaged(_))));
     assert!(matches!(store.get(&key), Err(StoreError::Damaged(_))));
-    store.end_group(GroupId(lost[0].into())).unwrap();
+    store.drop_group(GroupId(lost[0].into())).unwrap();
     assert_eq!(of_group(&store, lost[0]), Ok(Map::new()));
     store.commit(batch).unwrap();
     store.persist().unwrap();
@@ -287,7 +287,7 @@ fn a_group_that_begins_during_a_merge_keeps_its_rows() {
         });
         let lost = (0..150_u8).find(|round| {
             for group in 1..=4_u8 {
-                store.end_group(GroupId(group.into())).unwrap();
+                store.drop_group(GroupId(group.into())).unwrap();
                 let mut batch = Batch::new();
                 batch.put(vec![0, 0, 0, group, 1], vec![*round]);
                 store.commit(batch).unwrap();

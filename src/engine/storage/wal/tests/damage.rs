@@ -106,7 +106,7 @@ fn a_damaged_batch_header_after_a_damaged_entry_loses_only_the_entry() {
     disk.flip_bit(&name, usize::try_from(place.offset).unwrap() + RECORD_HEADER_BYTES, 0);
     disk.flip_bit(&name, usize::try_from(header).unwrap() + 16, 0);
     let (mut writer, recovery) = open(disk);
-    assert_eq!(writer.mend(GroupId(1)), Some([entry.index].into()));
+    assert_eq!(writer.begin_repair(GroupId(1)), Some([entry.index].into()));
     assert_eq!(recovery.groups.values().filter(|group| group.damage.is_some()).count(), 1);
     assert_eq!(Some(recovery.groups[&GroupId(2)].hard_state), vote(2, 8, 3).hard_state);
 }

@@ -53,7 +53,7 @@ fn refetched_entries_repair_the_log() {
     let (mut writer, recovery) = open(disk);
     let mut log = LogIndex::of_recovery(&recovery, 0);
     assert_eq!(writer.write(&[append(1, 10..=10, 1)]), Err(WriteError::Damaged(GROUP)), "not asked for");
-    assert_eq!(writer.mend(GROUP), Some(BTreeSet::from([4, 5, 7].map(Index))));
+    assert_eq!(writer.begin_repair(GROUP), Some(BTreeSet::from([4, 5, 7].map(Index))));
     assert_eq!(writer.write(&[repair_of(5..=5)]), Err(WriteError::Damaged(GROUP)), "7 stands behind it");
     // Entries appended earlier in the same batch are rewritten after the repaired one too.
     let mut writes = vec![append(1, 10..=11, 1), repair_of(7..=7), append(1, 12..=12, 2)];
@@ -76,7 +76,7 @@ fn a_new_replica_in_the_same_batch_gets_no_entry_of_the_damaged_one() {
     for last in [3, 6] {
         let (disk, mut model) = corrupted(&[4]);
         let (mut writer, _) = open(disk);
-        writer.mend(GROUP).expect("nothing else is damaged");
+        writer.begin_repair(GROUP).expect("nothing else is damaged");
         let writes = [GroupWrite { remove: true, ..genesis(1) }, append(1, 2..=last, 2)];
         writer.write(&writes).expect("the new replica has no damage");
         writes.iter().for_each(|write| apply(&mut model, write));
@@ -91,7 +91,7 @@ fn a_crash_leaves_the_log_unchanged_or_repaired() {
     for operations in 0..6 {
         for kept in 0..2 {
             let (mut writer, _) = open(disk.clone());
-            writer.mend(GROUP).expect("nothing else is damaged");
+            writer.begin_repair(GROUP).expect("nothing else is damaged");
             writer.disk_mut().cut_power_at(operations);
             let _unreported = writer.write(&[repair_of(4..=4)]);
             let crashed = writer.disk().clone().crash(|versions| kept.min(versions - 1));
@@ -100,7 +100,7 @@ fn a_crash_leaves_the_log_unchanged_or_repaired() {
             assert_eq!(group.last(), Position::new(Index(9), Term(1)), "nothing behind it is lost");
             outcomes.insert(group.damage.is_some());
             match group.damage {
-                Some(_) => assert_eq!(writer.mend(GROUP), Some(BTreeSet::from([Index(4)]))),
+                Some(_) => assert_eq!(writer.begin_repair(GROUP), Some(BTreeSet::from([Index(4)]))),
                 None => check_repaired(&writer, &model),
             }
         }
@@ -113,7 +113,7 @@ fn other_bytes_and_other_entries_are_refused() {
     let (disk, _) = corrupted(&[4]);
     let (mut writer, recovery) = open(disk);
     let log = LogIndex::of_recovery(&recovery, 0);
-    writer.mend(GROUP).expect("nothing else is damaged");
+    writer.begin_repair(GROUP).expect("nothing else is damaged");
     let mut wrong = repair_of(4..=4);
     wrong.entries[0].payload = b"group 1 entry 4 term 9".as_slice().into();
     let range = |term| {
@@ -139,8 +139,8 @@ fn a_log_that_lost_records_cannot_be_repaired() {
     disk.flip_bit(&name, at - 8, 1);
     let (mut writer, recovery) = open(disk);
     assert!(recovery.groups[&GROUP].damage.is_some());
-    assert_eq!(writer.mend(GROUP), None);
-    assert_eq!(writer.mend(GroupId(2)), Some(BTreeSet::new()), "another group has lost nothing");
+    assert_eq!(writer.begin_repair(GROUP), None);
+    assert_eq!(writer.begin_repair(GroupId(2)), Some(BTreeSet::new()), "another group has lost nothing");
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn damage_checkpointed_by_an_earlier_version_can_be_repaired() {
     }
     let (mut writer, recovery) = open(writer.disk().clone());
     assert_eq!(recovery.groups[&GROUP].damage, damage);
-    assert_eq!(writer.mend(GROUP), Some(BTreeSet::from([4, 5].map(Index))));
+    assert_eq!(writer.begin_repair(GROUP), Some(BTreeSet::from([4, 5].map(Index))));
     writer.write(&[repair_of(4..=5)]).expect("the write succeeds");
     check_repaired(&writer, &model);
 }

@@ -139,10 +139,10 @@ fn old_segments_are_recycled() {
 fn spares_are_used_and_left_over_ones_removed() {
     let long = WalOptions { segment_bytes: 64 << 10, ..options() };
     let (mut writer, mut model) = with_options_and_groups(long, 1);
-    let order = writer.order_spare().expect("none is ready");
+    let order = writer.request_spare().expect("none is ready");
     let spare = prepare_spare(writer.disk_mut(), order).expect("there is room");
     writer.offer_spare(spare);
-    assert_eq!(writer.order_spare(), None);
+    assert_eq!(writer.request_spare(), None);
     let spares = |disk: &MemDisk| -> Vec<_> {
         disk.list().expect("in memory").into_iter().filter(|name| name.ends_with(".spare")).collect()
     };

@@ -20,20 +20,20 @@ const SPARES_MAX: usize = 8;
 
 /// A request to preallocate a segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SpareOrder {
+pub struct SpareRequest {
     pub(super) name: String,
     pub(super) length: u64,
 }
 
 /// A preallocated segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SpareReady(SpareOrder);
+pub struct SpareReady(SpareRequest);
 
 /// Preallocates a segment file. It may run on another thread than the writer.
 ///
 /// # Errors
 /// If the disk fails or is full; the file is then removed again.
-pub fn prepare_spare(disk: &mut impl Disk, order: SpareOrder) -> Result<SpareReady, DiskError> {
+pub fn prepare_spare(disk: &mut impl Disk, order: SpareRequest) -> Result<SpareReady, DiskError> {
     match disk.create_zeroed(&order.name, order.length) {
         Ok(()) => Ok(SpareReady(order)),
         Err(error) => {
@@ -47,7 +47,7 @@ pub fn prepare_spare(disk: &mut impl Disk, order: SpareOrder) -> Result<SpareRea
 impl<D: Disk> WalWriter<D> {
     /// Requests a file for the next segment, unless a spare is ready. Each call names a new file.
     #[must_use]
-    pub fn order_spare(&mut self) -> Option<SpareOrder> {
+    pub fn request_spare(&mut self) -> Option<SpareRequest> {
         if !self.spares.is_empty() {
             return None;
         }
@@ -86,14 +86,14 @@ impl<D: Disk> WalWriter<D> {
         Ok(())
     }
 
-    fn new_order(&mut self, length: u64) -> SpareOrder {
+    fn new_order(&mut self, length: u64) -> SpareRequest {
         self.spares_ordered += 1;
         let name = format!("{:020}-{}{SPARE_SUFFIX}", self.segment.number.0, self.spares_ordered);
-        SpareOrder { name, length: length.next_multiple_of(SEGMENT_UNIT) }
+        SpareRequest { name, length: length.next_multiple_of(SEGMENT_UNIT) }
     }
 
     /// Takes a spare of at least `length` bytes, or allocates one.
-    pub(super) fn take_spare(&mut self, length: u64) -> Result<SpareOrder, RotationError> {
+    pub(super) fn take_spare(&mut self, length: u64) -> Result<SpareRequest, RotationError> {
         if let Some(fitting) = self.spares.iter().position(|spare| spare.0.length >= length) {
             return Ok(self.spares.remove(fitting).0);
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kotoba_graph::Value;
-use kotoba_rpc::{error::ClusterError, wire::marks::stored_time};
+use kotoba_rpc::{error::ClusterError, wire::marks::canonical_time_text};
 
 use super::{Content, Options, dates, survey::declare};
 use crate::{
@@ -72,5 +72,5 @@ fn kind_of(text: &str) -> Option<&'static str> {
         [b'P', .., b'Y' | b'M' | b'D' | b'H' | b'S'] => "duration",
         _ => return None,
     };
-    stored_time(kind, text).map(|_| kind)
+    canonical_time_text(kind, text).map(|_| kind)
 }

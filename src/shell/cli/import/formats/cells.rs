@@ -5,7 +5,7 @@ use std::fmt;
 use kotoba_graph::{Value, json};
 use kotoba_rpc::{
     error::ClusterError,
-    wire::marks::{TEMPORAL, stored_time},
+    wire::marks::{TEMPORAL, canonical_time_text},
 };
 
 use super::{Content, dates, survey::shell_word};
@@ -136,9 +136,9 @@ impl Type {
                 )
             }
             Self::Temporal(kind) => {
-                let text = match stored_time(kind, &text.trim().replacen(' ', "T", 1)) {
+                let text = match canonical_time_text(kind, &text.trim().replacen(' ', "T", 1)) {
                     None => dates::to_iso(text.trim(), notation.date_order)?
-                        .and_then(|iso| stored_time(kind, &iso)),
+                        .and_then(|iso| canonical_time_text(kind, &iso)),
                     stored => stored,
                 };
                 (Value::String(text.ok_or_else(|| no(&format!("{kind} of ISO 8601")))?), Some(*kind))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kotoba_rpc::{error::ClusterError, wire::marks::stored_time};
+use kotoba_rpc::{error::ClusterError, wire::marks::canonical_time_text};
 
 use super::survey::Example;
 use crate::{files::wrong, import::args::DateOrder};
@@ -154,7 +154,7 @@ impl<'t> Parts<'t> {
                 Some((_, time)) if time.contains(['Z', '+', '-', '[']) => "datetime",
                 Some(_) => "localdatetime",
             };
-            stored_time(kind, &iso).map(|_| kind)
+            canonical_time_text(kind, &iso).map(|_| kind)
         };
         let kinds = if self.is_ambiguous { ORDERS.map(kind_in) } else { [kind_in(DateOrder::Mdy); 2] };
         Some((kinds[0].or(kinds[1])?, kinds.map(|kind| kind.is_some())))

@@ -237,7 +237,7 @@ impl Identity {
     ///
     /// # Errors
     /// If it cannot be written. The file then has the old state or the new one.
-    pub fn follow_anew(&mut self, meta_state: Vec<u8>) -> Result<(), IdentityError> {
+    pub fn reset_meta_state(&mut self, meta_state: Vec<u8>) -> Result<(), IdentityError> {
         let present = self.membership.clone().expect("only members have a meta group");
         let membership = Membership { origin: Origin::Joined { meta_state }, ..present };
         let _turn = REWRITING.lock().unwrap_or_else(PoisonError::into_inner);
@@ -448,7 +448,7 @@ fn create_dir(dir: &Path) -> Result<(), IdentityError> {
 
 fn read(dir: &Path) -> Result<(u32, Record), IdentityError> {
     let path = dir.join(FILE);
-    match fs::patiently(|| fs::read(&path)) {
+    match fs::retry_on_fd_exhaustion(|| fs::read(&path)) {
         Ok(bytes) => Record::parse(&path, &bytes),
         Err(error) => Err(IdentityError::Unwritable { what: "read", path, error }),
     }

@@ -180,7 +180,7 @@ impl<S: GraphStore> Applier<S> {
 
     /// Runs jobs until it is stopped. A full disk or too many open files delay a job, but do not fail it.
     pub(crate) async fn serve(mut self, mut jobs: Inbox<Job<S::View>>) {
-        fs::never_give_up();
+        fs::wait_forever_for_descriptors();
         while let Some(job) = jobs.recv().await {
             self.guard.pass().await;
             if !self.run(job).await {
@@ -234,7 +234,7 @@ impl<S: GraphStore> Applier<S> {
     fn machine(&mut self, group: GroupId) -> Result<&mut Machine<S>, StoreError> {
         if !self.machines.contains_key(&group) {
             let mut machine = Machine::open(group, self.store.clone())?;
-            machine.remember_in(&self.living);
+            machine.share_live_nodes(&self.living);
             self.machines.insert(group, machine);
         }
         Ok(self.machines.get_mut(&group).expect("inserted just now"))

@@ -71,7 +71,7 @@ pub(crate) fn open(data_dir: &Path, tuning: &StoreTuning) -> Result<TablesStore,
 fn reorder(store: &TablesStore) -> Result<(), StoreError> {
     let mut old = Vec::new();
     for group in store.groups() {
-        match graph::is_of_old_release(store, group) {
+        match graph::has_legacy_layout(store, group) {
             Ok(true) => old.push(group),
             Ok(false) | Err(StoreError::Damaged(_)) => {}
             Err(error) => return Err(error),
@@ -105,7 +105,7 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
 /// Writes the rows of an old store to a new one.
 fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), StoreError> {
     let began = Instant::now();
-    let (about, rows) = FjallStore::open_sound(old)?.into_rows();
+    let (about, rows) = FjallStore::open_existing(old)?.into_rows();
     tracing::info!("converting the graph store to this version's format: about {about} rows");
     let (mut done, mut last_logged) = (0_usize, began);
     let rows = rows.inspect(|_| {

@@ -49,7 +49,7 @@ pub(crate) use self::admission::ConnectionInfo;
 pub use self::{
     admission::{certified_user, connection_state, is_certified_client},
     dial::{Dial, Timing, connect_plain, dial},
-    socket::{Socket, lengthen_queue},
+    socket::{Socket, raise_backlog},
 };
 pub(crate) use tokio::net::TcpListener;
 
@@ -68,7 +68,7 @@ pub(crate) async fn serve(
     network: &NetworkTuning,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    lengthen_queue(&listener);
+    raise_backlog(&listener);
     let (interval, timeout) = (network.keep_alive_interval, network.keep_alive_timeout);
     let incoming =
         Admission::new(refused, open).incoming(listener, tls.cloned(), interval.saturating_add(timeout));

@@ -27,7 +27,7 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
 /// Raises the backlog for bursts of connections. A full backlog delays every connection attempt by a second, those of members too.
-pub fn lengthen_queue(listener: &TcpListener) {
+pub fn raise_backlog(listener: &TcpListener) {
     // On failure the old backlog stays in effect.
     let _ = SockRef::from(listener).listen(BACKLOG);
 }

@@ -8,7 +8,7 @@ use super::{Pem, Tls, TlsError, certificate::Validity, checks::provider, reload:
 
 /// The certificate that is presented to drivers. Clones share reloads.
 #[derive(Clone)]
-pub struct DriversTls(Source);
+pub struct BoltTls(Source);
 
 #[derive(Clone)]
 enum Source {
@@ -16,7 +16,7 @@ enum Source {
     Own(Arc<Reloadable<(TlsAcceptor, Validity), 2>>),
 }
 
-impl DriversTls {
+impl BoltTls {
     /// Loads and validates the two files.
     ///
     /// # Errors

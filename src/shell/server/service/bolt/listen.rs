@@ -21,9 +21,9 @@ use kotoba_rpc::types::settings::Setting;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
-        lengthen_queue,
+        raise_backlog,
         serve::ServeError,
-        tls::{Tls, drivers::DriversTls},
+        tls::{Tls, drivers::BoltTls},
     },
 };
 use kotoba_runtime::fs;
@@ -56,7 +56,7 @@ pub(crate) struct BoltListener {
     pub(crate) advertised: String,
     /// The listen address once there are users.
     pub(crate) public: SocketAddr,
-    pub(crate) tls: Option<DriversTls>,
+    pub(crate) tls: Option<BoltTls>,
     trusts_loopback: bool,
     defers_uniqueness: Setting<bool>,
 }
@@ -113,8 +113,8 @@ impl BoltListener {
         named: &str,
         node_tls: Option<&Tls>,
     ) -> Result<Self, ClusterError> {
-        let own = config.certificate.as_ref().map(|(cert, key)| DriversTls::load(cert, key)).transpose()?;
-        let tls = own.or_else(|| node_tls.cloned().map(DriversTls::of_node));
+        let own = config.certificate.as_ref().map(|(cert, key)| BoltTls::load(cert, key)).transpose()?;
+        let tls = own.or_else(|| node_tls.cloned().map(BoltTls::of_node));
         let ip = config.listen.unwrap_or(node).ip();
         let loopback = if ip.is_loopback() { ip } else { Ipv4Addr::LOCALHOST.into() };
         let (first, port) = match config.listen {
@@ -206,7 +206,7 @@ impl BoltListener {
             });
             let serving = connection_task::serve(
                 stream,
-                self.tls.as_ref().map(DriversTls::acceptor),
+                self.tls.as_ref().map(BoltTls::acceptor),
                 Arc::clone(&context),
                 closing.clone(),
             );
@@ -243,7 +243,7 @@ async fn bind_public(public: SocketAddr, local: SocketAddr) -> Option<TcpListene
 async fn bind(address: SocketAddr) -> Result<(TcpListener, u16), ServeError> {
     let failed = |error| ServeError::Bind { address, error };
     let listener = TcpListener::bind(address).await.map_err(failed)?;
-    lengthen_queue(&listener);
+    raise_backlog(&listener);
     let port = listener.local_addr().map_err(failed)?.port();
     Ok((listener, port))
 }

@@ -208,7 +208,7 @@ impl Requests {
             Some(options) => {
                 let begin_options = self.begin_options(serving, login, routing, url, &options).await?;
                 self.session
-                    .run_alone(begin_options, options.metadata, result.0, &statement, parameters)
+                    .run_autocommit(begin_options, options.metadata, result.0, &statement, parameters)
                     .await
             }
         };

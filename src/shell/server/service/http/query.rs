@@ -95,7 +95,7 @@ async fn run(
     let (began, mut sheet) = (Instant::now(), Sheet::default());
     let parameters = parameters(session, recorder, input.parameters.trim(), options).await?;
     recorder.begin(&input.statement, &parameters);
-    let columns = session.run_alone(options, Map::new(), RESULT, &input.statement, parameters).await?;
+    let columns = session.run_autocommit(options, Map::new(), RESULT, &input.statement, parameters).await?;
     let as_of = session.chosen_snapshot(RESULT);
     let (summary, is_cut) = loop {
         let (batch, end) = session.next(RESULT, BATCH_ROWS).await?;
@@ -144,7 +144,7 @@ async fn parameters(
                 format!("RETURN\n{text}\nAS parameters"),
             );
             recorder.begin(&statement, &Map::new());
-            let started = session.run_alone(options, Map::new(), RESULT, &statement, Map::new()).await;
+            let started = session.run_autocommit(options, Map::new(), RESULT, &statement, Map::new()).await;
             let in_parameters = |error: Error| match error.code {
                 ACCESS_MODE => invalid("The parameters may only read: move the write into the statement."),
                 _ => Error { message: format!("In the parameters: {}", error.message), ..error },

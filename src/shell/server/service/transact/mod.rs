@@ -213,7 +213,7 @@ impl TransactStream {
         let columns = if self.session.is_in_transaction() {
             self.session.run(RESULT, text, parameters).await?
         } else {
-            self.session.run_alone(self.options.into(), Map::new(), RESULT, text, parameters).await?
+            self.session.run_autocommit(self.options.into(), Map::new(), RESULT, text, parameters).await?
         };
         self.recorder.follow(&self.session);
         let names = columns.iter().map(ToString::to_string).collect();
