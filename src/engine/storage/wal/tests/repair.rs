@@ -6,7 +6,7 @@ use kotoba_consensus::raft::{EntryRange, Index, Position, Term, TermRuns};
 
 use super::{
     super::{GatherError, GroupId, GroupWrite, LogIndex, LogReader, MemDisk, WalWriter, WriteError},
-    append, entries, genesis,
+    append, entries, genesis, meta,
     model::{Model, apply, read_group},
     open, vote,
 };
@@ -164,4 +164,20 @@ fn damage_checkpointed_by_an_earlier_version_can_be_repaired() {
     assert_eq!(writer.begin_repair(GROUP), Some(BTreeSet::from([4, 5].map(Index))));
     writer.write(&[repair_of(4..=5)]).expect("the write succeeds");
     check_repaired(&writer, &model);
+}
+
+#[test]
+fn a_repair_with_a_gap_or_of_a_purged_entry_is_refused() {
+    let (disk, _) = corrupted(&[4, 7]);
+    let (mut writer, _) = open(disk);
+    writer.begin_repair(GROUP).expect("nothing else is damaged");
+    let mut with_gap = repair_of(4..=4);
+    with_gap.entries.extend(entries(1, 7..=7, 1));
+    for writes in [
+        vec![with_gap],
+        vec![GroupWrite { purge: Some(meta(8, 1)), ..GroupWrite::of(GROUP) }, repair_of(7..=7)],
+    ] {
+        let refusal = writer.write(&writes);
+        assert!(matches!(refusal, Err(WriteError::OutOfOrder { .. })), "{refusal:?}");
+    }
 }

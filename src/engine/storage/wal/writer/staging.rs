@@ -47,8 +47,11 @@ impl Staging {
                         && index.fits(entry.index, &entry.payload)
                 })
             };
-            return match write.entries.iter().find(|entry| !is_exact_copy(entry)) {
-                Some(entry) => Err(WriteError::OutOfOrder {
+            // A repair rewrites the log from its first entry on, so a gap would drop the entries in it.
+            let first = write.entries[0].index.max(staged.start.next());
+            let mut expected = (first.0..).map(Index).zip(&write.entries);
+            return match expected.find(|(at, entry)| entry.index != *at || !is_exact_copy(entry)) {
+                Some((_, entry)) => Err(WriteError::OutOfOrder {
                     group: write.group,
                     expected: staged.last.next(),
                     found: entry.index,
