@@ -99,7 +99,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 self.host.propose(request_tag.group, entry, request_tag);
             }
             Operation::Change(change, first_leader) => {
-                self.execute_change(request_tag, &change, first_leader)
+                self.execute_change(request_tag, &change, first_leader);
             }
         }
     }
@@ -147,7 +147,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 self.respond(request_tag, AttemptResult::Done(index), &reply);
             }
             Ok((_, AnswerKind::Command(_, Err(error)))) => {
-                self.respond(request_tag, AttemptResult::Failed(error), &[])
+                self.respond(request_tag, AttemptResult::Failed(error), &[]);
             }
             Err(error) => self.respond(request_tag, retry(error), &[]),
         }

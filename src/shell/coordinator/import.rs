@@ -122,7 +122,7 @@ impl TransactionManager {
     async fn generations(&self, targets: Vec<(Target, Timestamp)>) -> Result<Vec<u64>, ClusterError> {
         let mut by_partition = BTreeMap::<PartitionId, Vec<(Cid, u64)>>::new();
         targets.iter().for_each(|(target, at)| {
-            by_partition.entry(target.partition).or_default().push((target.node, at.0))
+            by_partition.entry(target.partition).or_default().push((target.node, at.0));
         });
         let ask = |(partition, mut nodes): (PartitionId, Vec<(Cid, u64)>)| async move {
             nodes.sort_unstable();

@@ -200,7 +200,7 @@ fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
     assert!(!rows_of(&history.store).keys().any(|key| crate::rows::is_of_index(key)));
     for (timestamp, expected) in expected.iter().rev() {
         questions.iter().for_each(|question| {
-            assert_eq!(found(&history, question, *timestamp), *expected, "at {timestamp}")
+            assert_eq!(found(&history, question, *timestamp), *expected, "at {timestamp}");
         });
     }
 }

@@ -92,7 +92,7 @@ fn note(named: &mut SpillMap<Named>, node: &v1::Entity) -> Result<bool, ClusterE
             Some((in_cluster, _)) if in_cluster == identity || known.new == Some(in_cluster) => continue,
             Some(_) if known.new != Some(identity) => known.is_shared = true,
             Some(_) | None => {
-                (known.in_cluster, known.is_shared) = (Some((identity, node.generation)), false)
+                (known.in_cluster, known.is_shared) = (Some((identity, node.generation)), false);
             }
         }
         named.set(name, known)?;

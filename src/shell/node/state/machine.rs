@@ -297,7 +297,7 @@ fn apply_graph<S: GraphStore>(
         done += 1;
         match result {
             ApplyResult::Operation(outcome, report) => {
-                on_outcome(index, AppliedOutcome::Graph(outcome, report))
+                on_outcome(index, AppliedOutcome::Graph(outcome, report));
             }
             ApplyResult::Transaction(answer) => on_outcome(index, AppliedOutcome::Transaction(answer)),
             ApplyResult::Verify(id) => {

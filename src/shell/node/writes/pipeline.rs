@@ -333,7 +333,7 @@ impl Pipeline {
                     Ok(()) => {}
                     Err(mpsc::error::TrySendError::Full(_)) => self.schedule_retry(token, Attempt::busy()),
                     Err(mpsc::error::TrySendError::Closed(_)) => {
-                        self.schedule_retry(token, Attempt::stopping())
+                        self.schedule_retry(token, Attempt::stopping());
                     }
                 }
             }

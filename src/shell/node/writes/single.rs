@@ -79,7 +79,7 @@ impl Router {
             }
             attempt => {
                 self.in_pipeline(|pipeline| {
-                    pipeline.take_over(write, (partition, command), deadline, attempt)
+                    pipeline.take_over(write, (partition, command), deadline, attempt);
                 })
                 .await
             }

@@ -123,7 +123,7 @@ impl Requests {
         let done = self.dispatch(login, routing, url, request).await;
         match done {
             Ok(Done::Open { .. } | Done::Rows(_, Rest::Requested(_) | Rest::Pending)) => {
-                self.recorder.pause()
+                self.recorder.pause();
             }
             _ => self.recorder.end(&done),
         }
