@@ -27,7 +27,8 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// A fence at the end of a replica's meta group log. `None` while the last entry is uncommitted, or the voters are changing.
+    /// A fence at the end of a replica's meta group log. `None` while the last entry is uncommitted, or the configuration is joint
+    /// or accepts a lone copy.
     #[must_use]
     pub fn at(last: Index, committed: Index, configuration: &Configuration) -> Option<Self> {
         let is_settled = last == committed && !configuration.is_joint() && !configuration.lone_copy;

@@ -37,7 +37,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// `None` unless the replica is the leader, has committed an entry in its term, and no membership change is in progress.
+    /// `None` unless the replica is the leader, has committed an entry in its term, and its configuration is stable and does not
+    /// accept a lone copy.
     #[must_use]
     pub fn of(replica: &Replica) -> Option<Self> {
         let status = (replica.role().role == RoleKind::Leader && replica.has_committed_in_term())

@@ -102,8 +102,8 @@ impl ReadTracker {
             .is_some_and(|first_logged| first_logged <= applied || mutant!(ReadBeforeLeaderTimestamp))
     }
 
-    /// Admits a reader. Any replica that has the leader's whole current log may serve it, once the leader has confirmed its leadership
-    /// for that whole time, or a [stable-leader window covers the reader](Self::is_covered_by_window).
+    /// Admits a reader. Any replica that has the leader's whole current log may serve it, once a heartbeat round that starts after
+    /// this call has confirmed the leader, or a [stable-leader window covers the reader](Self::is_covered_by_window).
     pub fn admit(&mut self, timestamp: Timestamp) {
         self.floor = self.floor.max(timestamp);
         if mutant!(LeaderConfirmedWithoutQuorum) {

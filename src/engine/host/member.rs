@@ -117,7 +117,7 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.metrics(GROUP)
     }
 
-    /// Stops the replica. The next polls fail all pending requests.
+    /// Stops the replica. The next polls end all pending requests. An appended proposal may still commit, and ends with `Unknown`.
     pub fn shut_down(&mut self) {
         self.host.shut_down();
     }

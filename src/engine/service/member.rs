@@ -256,7 +256,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         self.host.complete_apply(completion);
     }
 
-    /// Stops all replicas. The next polls fail all pending requests.
+    /// Stops all replicas. The next polls end all pending requests. A request that may still commit ends with `Unknown`.
     pub fn shut_down(&mut self) {
         self.host.shut_down();
         (self.is_shut_down, self.is_round_over, self.requests.due) = (true, false, Some(self.clock));

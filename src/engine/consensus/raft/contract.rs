@@ -59,7 +59,7 @@ pub enum Input {
         index: Index,
         /// Payload bytes to retain so that lagging followers need no snapshot. Pass zero if disk space is low. More may be retained
         /// for a responsive follower that would otherwise need a second snapshot at once: a gibibyte while its snapshot is built,
-        /// and during the transfer four times the snapshot's size or one in-flight window.
+        /// and during the transfer the larger of four times the snapshot's size and one in-flight window.
         keep_bytes: u64,
         /// A hard cap on the bytes retained for followers: `u64::MAX` unless the disk is nearly full. A follower that is receiving
         /// a snapshot may then need another one.

@@ -86,7 +86,8 @@ impl Replica {
         self.reply_to_append(last);
     }
 
-    /// The consistency check. Returns the last index up to which the log matches the append, or `None` if it does not contain `prev`.
+    /// The consistency check. Returns the last index up to which the log matches the append, or `None` if the log lacks `prev`
+    /// and `prev` is not below the commit index.
     fn matching_prefix(&self, append: &Append) -> Option<Index> {
         if append.prev == self.log.last() {
             return Some(append.prev.index);

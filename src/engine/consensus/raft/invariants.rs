@@ -1,4 +1,4 @@
-//! The safety assertions. They run after every input, also in release builds.
+//! The safety assertions, which stay on in release builds. Those in this file run after every `Replica::step`.
 //!
 //! | property | where | source |
 //! |---|---|---|

@@ -365,7 +365,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.effects.queue.pop_front()
     }
 
-    /// Stops all replicas and fails their requests.
+    /// Stops all replicas and ends their requests. An appended proposal ends with `Unknown`.
     pub fn shut_down(&mut self) {
         self.registry.is_shut_down = true;
         self.registry.starting.clear();

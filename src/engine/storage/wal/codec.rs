@@ -16,7 +16,7 @@ use super::{BatchSequence, BootEpoch, EntryKind, GroupId, LogId, SegmentNumber};
 pub const FORMAT_VERSION: u32 = 1;
 /// Length of the header, of which a segment has two copies.
 pub const HEADER_BYTES: usize = 128;
-/// Offsets of the two header copies, which are in different sectors for any sector size.
+/// Offsets of the two header copies, which are in different sectors for sector sizes up to 4 KiB.
 pub const HEADER_OFFSETS: [u64; 2] = [0, 4096];
 /// Length of a mark.
 pub const MARK_BYTES: usize = 48;

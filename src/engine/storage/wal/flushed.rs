@@ -1,4 +1,4 @@
-//! The flush note: a durable high-water mark, kept in a file outside the segments.
+//! The flush note: a lower bound on how far the log is durable, kept in a file outside the segments.
 //!
 //! A tail torn by a crash and a tail lost by the disk look the same. To tell them apart, the writer records its position after
 //! each flush. The note itself is flushed only at segment rotation, so it is exact after a process crash and may be stale after a

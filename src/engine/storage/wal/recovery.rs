@@ -3,7 +3,7 @@
 //! 1. The newest segment's header names the oldest needed segment. Every segment between them must exist.
 //! 2. Batches are replayed in order. A sealed segment ends where the next one's header says. The newest segment ends at its first
 //!    invalid batch, unless a mark, a later batch, an unreadable sector or the flush note shows that the batch may once have been
-//!    complete. The flush note also reveals that the newest segments are missing.
+//!    complete. The flush note also reveals whether the newest segments are missing.
 //! 3. An invalid batch that was never complete is a *torn tail*. It was never acknowledged, and is truncated.
 //! 4. An invalid batch that was once complete is *damage*, and is never truncated. Its readable records are used. A group that
 //!    may have lost a record, or has an unreadable entry, is damaged.

@@ -237,7 +237,8 @@ impl<D: Disk> WalWriter<D> {
         }
     }
 
-    /// Makes the writes durable, in order, as one atomic batch.
+    /// Makes the writes durable, in order, as one atomic batch. After a [`Fault`](WriteError::Fault), recovery may or may not find the
+    /// batch. After any other error, nothing has changed.
     ///
     /// # Errors
     /// See [`WriteError`]: only [`Full`](WriteError::Full) may be tried again.
