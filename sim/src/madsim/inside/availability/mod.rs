@@ -7,7 +7,6 @@ mod workload;
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt::Display, ops::Range, sync::Arc, time::Duration};
 
-use kotoba_db_cluster::placement::GroupIdExt as _;
 use kotoba_db_cluster::{client::Client, raft::GroupId};
 use madsim::{
     plugin::simulator,
