@@ -12,7 +12,6 @@ mod applications;
 mod archive;
 mod archive_s3;
 mod backup;
-mod backup_formats;
 mod bad_luck;
 mod bolt;
 mod bulk_load;

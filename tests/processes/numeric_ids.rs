@@ -289,7 +289,7 @@ async fn numeric_ids_are_indexed_when_a_partition_of_an_older_program_is_opened(
     cluster.until_serving().await;
     cluster.command(&["query", CREATE]).await.success();
     let mut request = tonic::Request::new(v1::BackupPartitionRequest { partition: 0 });
-    request.metadata_mut().insert("kdb-backup-level", 6.into());
+    request.metadata_mut().insert("kdb-backup-level", 10.into());
     let mut parts = service(&cluster.addresses()[0]).backup_partition(request).await.unwrap().into_inner();
     let mut bytes = Vec::new();
     while let Some(part) = parts.message().await.unwrap() {

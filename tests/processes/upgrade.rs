@@ -83,6 +83,15 @@ fn format_of(file: &Path) -> Option<u64> {
     json["format"].as_u64()
 }
 
+/// Returns the timestamp of a backup that a client of this feature level begins at a node.
+async fn begin_backup(cluster: &Cluster, node: usize, level: u32) -> Result<u64, String> {
+    let mut request = tonic::Request::new(v1::BeginBackupRequest {});
+    request.metadata_mut().insert("kdb-backup-level", level.into());
+    let begun =
+        TransactionServiceClient::new(channel(&cluster.nodes[node].address)).begin_backup(request).await;
+    begun.map(|begun| begun.into_inner().number).map_err(|status| status.to_string())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_upgraded_node_by_node_under_load() {
     let mut cluster = Cluster::prepare(3, PARTITIONS);
@@ -111,8 +120,8 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
 
     let text = |path: &Path| path.to_str().expect("a path of ours").to_owned();
     let [backup, restored] = ["backup", "restored"].map(|name| cluster.path(name));
-    let refusal = cluster.command(&["backup", &text(&backup), "--feature-level=10"]).await;
-    assert!(refusal.code != 0 && refusal.stderr.contains("feature level 11"), "{refusal:?}");
+    let refusal = begin_backup(&cluster, 0, 10).await.expect_err("the previous release's client");
+    assert!(refusal.contains("feature level 11"), "{refusal}");
     // An assigned id needs the newest backup format.
     cluster.command(&["node", "create", "name=Ann"]).await.success();
     cluster.command(&["backup", &text(&backup)]).await.success();
@@ -145,19 +154,17 @@ async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
     cluster.launch_with(0, &held);
     (1..3).for_each(|node| cluster.launch(node));
     cluster.until_serving().await;
-    let number_of_backup = async |cluster: &Cluster, node: usize| {
-        let mut service = TransactionServiceClient::new(channel(&cluster.nodes[node].address));
-        let begun = service.begin_backup(v1::BeginBackupRequest {}).await;
-        begun.map(|begun| begun.into_inner().number).map_err(|status| status.to_string())
-    };
 
     // The others may have raised the level meanwhile, and a backup without a timestamp would hold partial transactions.
     [0, 1].into_iter().for_each(|node| cluster.kill(node));
-    let refusal = number_of_backup(&cluster, 2).await.expect_err("it cannot know");
+    let refusal = begin_backup(&cluster, 2, HIGHEST_LEVEL).await.expect_err("it cannot know");
     assert!(refusal.contains("whether the cluster has transactions"), "{refusal}");
     cluster.kill(2);
     cluster.launch_with(0, &held);
-    assert_eq!(eventually("answer", WAIT_TIMEOUT, async || number_of_backup(&cluster, 0).await).await, 0);
+    assert_eq!(
+        eventually("answer", WAIT_TIMEOUT, async || begin_backup(&cluster, 0, HIGHEST_LEVEL).await).await,
+        0
+    );
 
     cluster.kill(0);
     (0..3).for_each(|node| cluster.launch(node));

@@ -98,11 +98,7 @@ pub use self::{
 #[cfg(feature = "node")]
 #[doc(hidden)]
 pub use self::{
-    layout::has_legacy_layout,
-    live_nodes::SharedLiveNodes,
-    machine::ApplyResult,
-    released::downgrade::{Downgrade, DowngradeError},
-    transaction::clock_of,
+    layout::has_legacy_layout, live_nodes::SharedLiveNodes, machine::ApplyResult, transaction::clock_of,
 };
 #[doc(hidden)]
 pub mod archive;

@@ -81,8 +81,6 @@ pub struct Export<V> {
     last: Vec<u8>,
     /// A row to write instead of the stored one with its key.
     substitute: Option<Item>,
-    /// Whether the stream leaves out commits and users.
-    omits_commits: bool,
     omits_seal: bool,
     stage: Stage,
     rows: u64,
@@ -108,18 +106,13 @@ pub fn export<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreEr
     Ok(Export::new(view, state, header))
 }
 
-/// Exports a partition under the lowest feature level that has its formats, so that older programs read the stream. It names commits
-/// only for a reader of their level. It has the local group id and no seal, so it can be restored as any database.
+/// Exports a partition for a backup, at the [level of that format](FeatureLevel::partition_format). The stream has the local group id
+/// and no seal, so it can be restored as any database.
 #[cfg(feature = "node")]
 #[doc(hidden)]
-pub fn export_compatible<V: ReadView>(
-    view: V,
-    group: GroupId,
-    readable: FeatureLevel,
-) -> Result<Export<V>, StoreError> {
-    let (omits_commits, mut omitted) = (readable < FeatureLevel::COMMIT_IDS, 0_u128);
-    let tables = if omits_commits { rows::USER } else { rows::SEAL }..=rows::SEAL;
-    _ = content::plain(&view, group, tables, None, &mut |key, row| {
+pub fn export_backup<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreError> {
+    let mut omitted = 0_u128;
+    _ = content::plain(&view, group, rows::SEAL..=rows::SEAL, None, &mut |key, row| {
         omitted = omitted.wrapping_add(row_sum(key, row));
         ControlFlow::Continue(())
     })?;
@@ -132,7 +125,7 @@ pub fn export_compatible<V: ReadView>(
         header.digest = without.wrapping_add(row_sum(&key, &row));
         header.group = group.local();
     }
-    Ok(Export { substitute: Some((key, row)), omits_commits, omits_seal: true, ..export })
+    Ok(Export { substitute: Some((key, row)), omits_seal: true, ..export })
 }
 
 impl<V: ReadView> Iterator for Export<V> {
@@ -165,7 +158,6 @@ impl<V: ReadView> Export<V> {
             state,
             last: Vec::new(),
             substitute: None,
-            omits_commits: false,
             omits_seal: false,
             stage,
             rows: 0,
@@ -182,13 +174,10 @@ impl<V: ReadView> Export<V> {
         state.scan(&self.view, self.group, after, &mut |key, value| {
             last.clear();
             last.extend_from_slice(key);
-            let is_stripped = self.omits_commits && rows::names_commit(key, value);
-            let is_omitted = is_stripped && content::is_plain(key)
-                || self.omits_seal && rows::table_of(key) == Some(rows::SEAL);
+            let is_omitted = self.omits_seal && rows::table_of(key) == Some(rows::SEAL);
             if counts(key) && !is_omitted {
                 let substitute = self.substitute.as_ref().filter(|row| row.0 == key);
-                let stripped = is_stripped.then(|| without_stamp(value)).flatten();
-                let value = stripped.as_deref().or(substitute.map(|row| &row.1[..])).unwrap_or(value);
+                let value = substitute.map_or(value, |row| &row.1[..]);
                 put_row(&mut frame, &key[4..], value);
                 digest = digest.wrapping_add(state.sum(key, value));
                 rows += 1;
@@ -220,19 +209,6 @@ impl<V: ReadView> Export<V> {
         out.put_slice(&body);
         out.freeze()
     }
-}
-
-/// `None`: the version is damaged, which the importer will report.
-fn without_stamp(version: &[u8]) -> Option<Vec<u8>> {
-    let (item, mut value) = (rows::VersionItem::parse(version).ok()?, Vec::with_capacity(version.len()));
-    rows::put_item(
-        &mut value,
-        rows::When { stamp: None, ..item.when(Index::ZERO) },
-        item.id,
-        item.origin.as_ref(),
-        item.block,
-    );
-    Some(value)
 }
 
 pub(super) fn put_row(frame: &mut BytesMut, key: &[u8], value: &[u8]) {
@@ -497,7 +473,7 @@ pub fn item_sum(version: u8, key: &[u8], value: &[u8]) -> u128 {
 }
 
 /// Discards rows, for a pass that only validates.
-pub(super) struct DiscardRows;
+struct DiscardRows;
 
 impl Rows for DiscardRows {
     fn add(&mut self, _: &[u8], _: &[&[u8]]) {}

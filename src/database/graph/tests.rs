@@ -7,8 +7,6 @@
 
 mod blocks;
 mod commands;
-#[cfg(feature = "node")]
-mod downgrade;
 mod layouts;
 mod levels;
 mod machine;

@@ -10,7 +10,6 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use kotoba_base::level::FeatureLevel;
 use kotoba_client::{Client, routes::address_of, v1};
 use kotoba_coordinator::history::point_in_time::PointInTime;
 use kotoba_node::backup::{
@@ -54,16 +53,14 @@ pub(super) const LIST: &str = "databases.json";
 pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let is_named = args.connect.database_name().is_some();
     let (client, began) = (connect(args.connect).await?, Instant::now());
-    let (as_of, level) =
-        (args.as_of.as_deref(), args.feature_level.map_or(FeatureLevel::CURRENT, FeatureLevel::common));
+    let as_of = args.as_of.as_deref();
     let unfinished = Unfinished::begin(&args.directory)?;
-    let first = save_database(&client, unfinished.path(), as_of, level).await?;
+    let first = save_database(&client, unfinished.path(), as_of).await?;
     // Without a timestamp the cluster has run no statement, so it has no other database.
     let further =
         if is_named || first.timestamp.is_none() { Vec::new() } else { databases::further(&client).await? };
-    if !further.is_empty() && (!as_of.is_none_or(is_time) || level < FeatureLevel::COMMIT_IDS) {
-        let what = "the cluster has several databases, each with its own timestamps: add --database, or give --as-of a time and \
-                    leave out --feature-level";
+    if !further.is_empty() && !as_of.is_none_or(is_time) {
+        let what = "the cluster has several databases, each with its own timestamps: add --database, or give --as-of a time";
         return Err(ClusterError::new(ErrorCode::Usage, what));
     }
     let (mut all, folder) = (vec![first], unfinished.path().join(FURTHER));
@@ -73,7 +70,7 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
         let saving = async |client: Client| {
             fs::create_private_dir(&folder).map_err(|error| unwritable(&folder, &error))?;
             let unfinished = Unfinished::begin(&folder.join(&database.name))?;
-            let saved = save_database(&client, unfinished.path(), as_of, level).await?;
+            let saved = save_database(&client, unfinished.path(), as_of).await?;
             unfinished.finish(None, MANIFEST).map(|()| saved)
         };
         if let Some(saved) = databases::visit(&client, &database, saving).await? {
@@ -126,7 +123,6 @@ async fn save_database(
     client: &Client,
     dir: &Path,
     as_of: Option<&str>,
-    level: FeatureLevel,
 ) -> Result<SavedDatabase, ClusterError> {
     let cluster = client.refresh().await?;
     let as_of = match as_of {
@@ -141,13 +137,13 @@ async fn save_database(
         }
         None => None,
     };
-    let mut begun = client.begin_backup(level).await?;
-    let mut saved = save_all(client, cluster.partition_count, dir, level).await?;
+    let mut begun = client.begin_backup().await?;
+    let mut saved = save_all(client, cluster.partition_count, dir).await?;
     if begun.number == 0 {
-        begun = client.begin_backup(level).await?;
+        begun = client.begin_backup().await?;
         if begun.number > 0 {
             output::message("the cluster's first transaction has come between: the backup begins again");
-            saved = save_all(client, cluster.partition_count, dir, level).await?;
+            saved = save_all(client, cluster.partition_count, dir).await?;
         }
     }
     let timestamp = Some(begun.number).filter(|timestamp| *timestamp > 0);
@@ -207,15 +203,10 @@ pub(super) fn rewound(manifest: Manifest, to: Timestamp) -> Result<Manifest, Clu
     Ok(manifest)
 }
 
-async fn save_all(
-    client: &Client,
-    partitions: u32,
-    dir: &Path,
-    level: FeatureLevel,
-) -> Result<Vec<SavedPartition>, ClusterError> {
+async fn save_all(client: &Client, partitions: u32, dir: &Path) -> Result<Vec<SavedPartition>, ClusterError> {
     let progress = &Progress::new("backup", u64::from(partitions));
     let saving = (0..partitions).map(PartitionId).map(|partition| async move {
-        let saved = save(client, partition, dir, level).await?;
+        let saved = save(client, partition, dir).await?;
         progress.increment();
         Ok::<_, ClusterError>(saved)
     });
@@ -223,12 +214,7 @@ async fn save_all(
 }
 
 /// Saves one partition, trying its replicas in turn.
-async fn save(
-    client: &Client,
-    partition: PartitionId,
-    dir: &Path,
-    level: FeatureLevel,
-) -> Result<SavedPartition, ClusterError> {
+async fn save(client: &Client, partition: PartitionId, dir: &Path) -> Result<SavedPartition, ClusterError> {
     let mut last = None;
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
@@ -241,7 +227,7 @@ async fn save(
         let Some(address) = holders.get((partition.0 as usize + attempt) % holders.len().max(1)) else {
             continue;
         };
-        match fetch(client, address, partition, dir, level).await {
+        match fetch(client, address, partition, dir).await {
             Ok(saved) => return Ok(saved),
             // No other node would help.
             Err(error) if error.code() == ErrorCode::File => return Err(error),
@@ -268,9 +254,8 @@ async fn fetch(
     address: &str,
     partition: PartitionId,
     dir: &Path,
-    level: FeatureLevel,
 ) -> Result<SavedPartition, ClusterError> {
-    let mut parts = client.backup_partition(address, partition, level).await?;
+    let mut parts = client.backup_partition(address, partition).await?;
     let path = dir.join(file_name(partition));
     let failed = |error: std::io::Error| unwritable(&path, &error);
     let mut file = File::create(&path).await.map_err(failed)?;

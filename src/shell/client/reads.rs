@@ -425,14 +425,11 @@ impl Client {
     /// # Errors
     /// If no node can begin it.
     #[doc(hidden)]
-    pub async fn begin_backup(
-        &self,
-        readable: kotoba_base::level::FeatureLevel,
-    ) -> Result<v1::BeginBackupResponse, ClusterError> {
+    pub async fn begin_backup(&self) -> Result<v1::BeginBackupResponse, ClusterError> {
         let mut last = ClusterError::NoLeader;
         for address in self.addresses_to_try() {
             let mut service = self.shared.channels.transactions(&address)?;
-            let call = service.begin_backup(wire::backup::request(v1::BeginBackupRequest {}, readable));
+            let call = service.begin_backup(wire::backup::request(v1::BeginBackupRequest {}));
             last = match tokio::time::timeout(self.shared.options.deadline, call).await {
                 Ok(Ok(begun)) => return Ok(begun.into_inner()),
                 // A node of release 0.1, whose cluster has no transactions.
@@ -459,13 +456,10 @@ impl Client {
         &self,
         address: &str,
         partition: PartitionId,
-        readable: kotoba_base::level::FeatureLevel,
     ) -> Result<tonic::Streaming<v1::BackupPart>, ClusterError> {
         let request = v1::BackupPartitionRequest { partition: partition.0 };
         let call = |mut service: Service| async move {
-            service
-                .backup_partition(self.with_partition_count(wire::backup::request(request, readable)))
-                .await
+            service.backup_partition(self.with_partition_count(wire::backup::request(request))).await
         };
         self.call_node(address, &call).await
     }

@@ -7,10 +7,7 @@ use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::mvcc::{Filter, ReadOp};
-use kotoba_isolation::{
-    constraints::catalogue::{Catalogue, needs_level_10},
-    reader::PartitionRead,
-};
+use kotoba_isolation::reader::PartitionRead;
 use kotoba_placement::Register;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
@@ -19,12 +16,8 @@ use tokio::time::{sleep, timeout};
 use super::{PAUSE, TransactionManager, commit::proposal::RESPONSE_TIMEOUT};
 
 impl TransactionManager {
-    /// Returns once every write below a fresh timestamp is applied and no more can follow. `readable` is the highest feature level whose
-    /// formats the client reads.
-    pub fn begin_backup(
-        self: &Arc<Self>,
-        readable: FeatureLevel,
-    ) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
+    /// Returns once every write below a fresh timestamp is applied and no more can follow.
+    pub fn begin_backup(self: &Arc<Self>) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
         Box::pin(async move {
             let (shared, database) = (&self.router.handle.shared, self.database());
             let is_latest = self.catch_up_with_control_group().await?;
@@ -35,7 +28,7 @@ impl TransactionManager {
                 && [Register::Catalogue, Register::Users]
                     .iter()
                     .all(|register| database.registers().get(*register).is_empty());
-            let has_settings = readable.min(shared.level()) >= FeatureLevel::COMMIT_IDS;
+            let has_settings = shared.level() >= FeatureLevel::COMMIT_IDS;
             let registers = || {
                 let mut registers = Arc::unwrap_or_clone(database.registers());
                 registers.remove_transient();
@@ -43,13 +36,6 @@ impl TransactionManager {
                 // Even empty settings tell a restore that the backup implies no older defaults.
                 if has_settings {
                     registers.set(Register::Settings, self.settings().encode());
-                } else if Catalogue::decode(registers.get(Register::Catalogue))?
-                    .search_indexes
-                    .iter()
-                    .any(needs_level_10)
-                {
-                    let what = "this client cannot back up an index with the analyzer cjk: use the cluster's version of the program";
-                    return Err(ClusterError::new(ErrorCode::Statement, what));
                 }
                 Ok::<Bytes, ClusterError>(
                     if has_settings { registers } else { registers.below_level_10() }.encode().into(),

@@ -85,14 +85,6 @@ pub(crate) fn check_snapshot(oldest: Timestamp, snapshot: Timestamp) -> Result<(
     }
 }
 
-/// Whether a partition has a horizon, which released programs cannot read.
-///
-/// # Errors
-/// If the store fails.
-pub fn has_horizon(view: &dyn ReadView, group: GroupId) -> Result<bool, StoreError> {
-    Ok(view.get(&Horizon::key(group))?.is_some())
-}
-
 /// The lowest timestamp at which a partition can be read.
 ///
 /// # Errors

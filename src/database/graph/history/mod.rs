@@ -31,7 +31,7 @@ pub use self::{
     collection::is_collectable,
     entry::HistoryEntry,
     feed::{ChangeEvent, ChangeFeed, FeedPosition, FeedRequest},
-    horizon::{has_horizon, oldest_snapshot},
+    horizon::oldest_snapshot,
     lineage::lineage,
     purge::Purge,
     retention::{Hold, Retention, Unreadable},

@@ -4,8 +4,6 @@
 //! backups and snapshots hold them too, and are [converted](convert).
 
 mod convert;
-#[cfg(feature = "node")]
-pub(super) mod downgrade;
 mod scan;
 
 use bytes::Bytes;

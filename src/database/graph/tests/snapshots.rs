@@ -213,3 +213,15 @@ fn compare_page_by_page(level: FeatureLevel) {
     }
     assert_eq!(paged, all);
 }
+
+#[cfg(feature = "node")]
+#[test]
+fn a_backup_at_level_7_has_the_bytes_of_level_6() {
+    let [old, new] = [FeatureLevel::NEW_NODES, FeatureLevel::AVAILABILITY].map(busy_bench);
+    let bytes = |export: snapshot::Export<_>| export.map(Result::unwrap).collect::<Vec<_>>().concat();
+    let expected = bytes(snapshot::export(old.store.view(), GROUP).unwrap());
+    assert!(bytes(snapshot::export(new.store.view(), GROUP).unwrap()) != expected);
+    for bench in [old, new] {
+        assert!(bytes(snapshot::export_backup(bench.store.view(), GROUP).unwrap()) == expected);
+    }
+}

@@ -48,10 +48,6 @@ pub(crate) struct BackupArgs {
     /// Makes a backup that restores the graph as it was then: a time such as 2026-12-01T09:00Z, a timestamp or a bookmark.
     #[arg(long, value_name = "WHEN")]
     pub(crate) as_of: Option<String>,
-    /// Writes the formats of feature level N, for a cluster below level 11. At 9, release 0.2 can restore the backup, which then lacks commits, their users and the
-    /// cluster's settings.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(6..=10))]
-    pub(crate) feature_level: Option<u32>,
     #[command(flatten)]
     pub(crate) connect: ConnectArgs,
     #[command(flatten)]

@@ -541,11 +541,7 @@ fn save<'a>(
     };
     if !layout.is_genesis() {
         // A backup has local group ids.
-        write_frames(
-            snapshot::export_compatible(store.group_view(group), group, FeatureLevel::CURRENT)?,
-            &path,
-        )
-        .map_err(failed)?;
+        write_frames(snapshot::export_backup(store.group_view(group), group)?, &path).map_err(failed)?;
     }
     let synced = fs::File::open(&path).and_then(|file| file.sync_all());
     synced.map_err(|error| failed(error.to_string()))?;

@@ -10,7 +10,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
     Cid, Kind, Marks, Properties, Value,
@@ -171,16 +170,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     /// The partition's clock.
     fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError>;
     /// The partition's whole state as it is now.
-    fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError>;
-}
-
-/// The snapshots that a backup can hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BackupFormat {
-    /// Snapshots of release 0.1. They have no timestamps, so no version may be newer than `latest`.
-    First { latest: Timestamp },
-    /// Snapshots of any feature level up to this one.
-    UpTo(FeatureLevel),
+    fn snapshot(&self, partition: PartitionId) -> Result<Frames, ClusterError>;
 }
 
 /// The entities that a scan selects.

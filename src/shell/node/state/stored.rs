@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use bytes::Bytes;
-use kotoba_base::{level::FeatureLevel, limits::ANSWER_BYTES_MAX};
+use kotoba_base::limits::ANSWER_BYTES_MAX;
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
-    self as graph, Cid, Downgrade, DowngradeError, Kind,
+    self as graph, Cid, Kind,
     copy::{self, PageReply, PageRequest},
     history::{self, Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
@@ -19,14 +19,11 @@ use kotoba_placement::{PartitionId, database::LayoutId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::Version,
-    wire::backup,
 };
 use kotoba_store::graph_store::{GraphStore, ReadView, StoreError};
 use kotoba_txn::{Holder, Timestamp};
 
-use super::local::{
-    BackupFormat, Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, LocalReads, ScanFilter,
-};
+use super::local::{Ends, Frames, LocalEdge, LocalEntity, LocalKind, LocalPage, LocalReads, ScanFilter};
 
 /// Rows that a scan examines before the caller can cancel it: about 50 ms.
 const SCAN_ROWS_MAX: usize = 65_536;
@@ -305,37 +302,11 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.with_view(partition, |view| graph::clock_of(view, self.group(partition)))
     }
 
-    fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError> {
-        let (group, view) = (self.group(partition), self.store.group_view(self.group(partition)));
-        let level = graph::level_of(&view, group).map_err(failed(partition))?.partition_format();
-        let is_released =
-            !matches!(format, BackupFormat::UpTo(readable) if readable >= FeatureLevel::CHANGE_ROWS);
-        if is_released && history::has_horizon(&view, group).map_err(failed(partition))? {
-            let reason = format!("partition {} has collected or erased history", partition.0);
-            return Err(backup::refusal(&reason, FeatureLevel::CHANGE_ROWS));
-        }
-        match format {
-            BackupFormat::First { latest } if level > FeatureLevel::FIRST => {
-                let refused = move |error| match error {
-                    DowngradeError::Store(error) => failed(partition)(error),
-                    reason => backup::refusal(
-                        &format!("partition {} {reason}", partition.0),
-                        FeatureLevel::TRANSACTIONS,
-                    ),
-                };
-                let export = Downgrade::new(view, group, latest).map_err(refused)?;
-                Ok(Box::new(export.map(move |frame| frame.map_err(refused))))
-            }
-            BackupFormat::UpTo(readable) if level > readable => {
-                Err(backup::refusal(&format!("partition {} has feature level {level}", partition.0), level))
-            }
-            BackupFormat::First { .. } | BackupFormat::UpTo(_) => {
-                let readable =
-                    if let BackupFormat::UpTo(readable) = format { readable } else { FeatureLevel::FIRST };
-                let export = snapshot::export_compatible(view, group, readable).map_err(failed(partition))?;
-                Ok(Box::new(export.map(move |frame| frame.map_err(failed(partition)))))
-            }
-        }
+    fn snapshot(&self, partition: PartitionId) -> Result<Frames, ClusterError> {
+        let group = self.group(partition);
+        let export =
+            snapshot::export_backup(self.store.group_view(group), group).map_err(failed(partition))?;
+        Ok(Box::new(export.map(move |frame| frame.map_err(failed(partition)))))
     }
 }
 

@@ -37,7 +37,7 @@ use crate::{
     },
     peers::{LocalHello, Peers, PeersConfig},
     routing::{Route, Router, Routing},
-    state::local::{BackupFormat, Frames, LocalEdge, LocalEntity, LocalPage, LocalReads},
+    state::local::{Frames, LocalEdge, LocalEntity, LocalPage, LocalReads},
 };
 
 const PARTITIONS: u32 = 4;
@@ -147,7 +147,7 @@ impl LocalReads for MockStore {
         Ok(kotoba_txn::Timestamp::ZERO)
     }
 
-    fn snapshot(&self, _: PartitionId, _: BackupFormat) -> Result<Frames, ClusterError> {
+    fn snapshot(&self, _: PartitionId) -> Result<Frames, ClusterError> {
         Ok(Box::new(std::iter::empty()))
     }
 }

@@ -1,4 +1,4 @@
-//! How a `backup` client states the formats that it reads. It uses metadata: the released request types can get no new field.
+//! The feature level that a `backup` client states, so that a node never sends it formats that it would misread.
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_error::{ClusterError, ErrorCode};
@@ -9,31 +9,52 @@ use super::errors;
 /// The metadata key of the highest feature level that the client reads.
 const LEVEL_KEY: &str = "kdb-backup-level";
 
-/// A request that states a level. Released nodes ignore that.
-pub fn request<M>(message: M, readable: FeatureLevel) -> Request<M> {
+/// A request that states this program's level.
+pub fn request<M>(message: M) -> Request<M> {
     let mut request = Request::new(message);
-    request.metadata_mut().insert(LEVEL_KEY, readable.number().into());
+    request.metadata_mut().insert(LEVEL_KEY, FeatureLevel::CURRENT.number().into());
     request
 }
 
-/// The highest level that both sides know; `None` if the client states none.
-pub fn stated_level<M>(request: &Request<M>) -> Result<Option<FeatureLevel>, ClusterError> {
-    let Some(stated) = request.metadata().get(LEVEL_KEY) else { return Ok(None) };
-    let number = stated.to_str().ok().and_then(|number| number.parse().ok());
-    let number =
-        number.ok_or_else(|| errors::malformed(format!("the metadata {LEVEL_KEY} is not a number")))?;
-    Ok(Some(FeatureLevel::common(number)))
+/// Refuses a client that cannot read the backups of a cluster at `level`. Every backup is written in the formats of level 10 or later.
+pub fn check_client<M>(request: &Request<M>, level: FeatureLevel) -> Result<(), ClusterError> {
+    let needed = level.max(FeatureLevel::COMMIT_IDS);
+    let stated = request.metadata().get(LEVEL_KEY).map_or(Some(0), |text| text.to_str().ok()?.parse().ok());
+    let stated =
+        stated.ok_or_else(|| errors::malformed(format!("the metadata {LEVEL_KEY} is not a number")))?;
+    if stated >= needed.number() {
+        return Ok(());
+    }
+    let what = format!(
+        "this backup needs a client that reads feature level {needed}; next: run `backup` with the cluster's version of kotoba-cluster"
+    );
+    Err(ClusterError::new(ErrorCode::ProtocolVersion, what))
 }
 
-/// Tells a client that the data needs a program which reads the level `needed`.
-pub fn refusal(reason: &str, needed: FeatureLevel) -> ClusterError {
-    let version = if needed <= FeatureLevel::RELEASE_0_2 {
-        "0.2.0".to_owned()
-    } else {
-        format!("with feature level {needed}")
-    };
-    let what = format!(
-        "this backup needs kotoba-cluster {version} or later: {reason}, which the client's backup format cannot hold"
-    );
-    ClusterError::new(ErrorCode::ProtocolVersion, what)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_must_read_level_10_and_the_level_of_the_cluster() {
+        let check = |stated: Option<&str>, level| {
+            let mut request = Request::new(());
+            if let Some(stated) = stated {
+                request.metadata_mut().insert(LEVEL_KEY, stated.parse().unwrap());
+            }
+            check_client(&request, FeatureLevel::common(level)).map_err(|error| error.to_string())
+        };
+        for (stated, level) in [("10", 1), ("10", 10), ("11", 10), ("11", 11), ("999", 11)] {
+            assert_eq!(check(Some(stated), level), Ok(()), "{stated} at {level}");
+        }
+        for (stated, level, refusal) in [
+            (None, 1, "level 10"),
+            (Some("9"), 9, "level 10"),
+            (Some("10"), 11, "level 11"),
+            (Some("ten"), 10, "not a number"),
+        ] {
+            assert!(check(stated, level).unwrap_err().contains(refusal), "{stated:?} at {level}");
+        }
+        assert!(check_client(&request(()), FeatureLevel::CURRENT).is_ok());
+    }
 }

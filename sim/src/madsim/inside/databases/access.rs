@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use kotoba_db_cluster::{
-    ClusterError, FeatureLevel,
+    ClusterError,
     client::{Client, ClientOptions, Credentials, ReadFrom},
     error::ErrorCode,
     placement::PartitionId,
@@ -150,10 +150,9 @@ impl Probe {
 
 /// The bytes of partition 0, from every node that has it.
 async fn backup(cluster: &Cluster, client: &Client) -> Result<String, ClusterError> {
-    let (level, mut bytes) = (FeatureLevel::CURRENT, Vec::new());
+    let mut bytes = Vec::new();
     for node in cluster.nodes() {
-        let mut parts = match client.backup_partition(&node.address.to_string(), PartitionId(0), level).await
-        {
+        let mut parts = match client.backup_partition(&node.address.to_string(), PartitionId(0)).await {
             Err(error) if error.code() == ErrorCode::NotFound => continue,
             parts => parts?,
         };

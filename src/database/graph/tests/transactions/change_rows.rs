@@ -83,9 +83,7 @@ fn a_snapshot_gives_the_same_change_rows() {
 #[test]
 fn a_restored_backup_keeps_its_history_and_begins_its_change_rows_anew() {
     let (original, store) = (upgraded(), MemoryStore::new());
-    let export =
-        crate::snapshot::export_compatible(original.bench.store.view(), GROUP, FeatureLevel::CHANGE_ROWS)
-            .unwrap();
+    let export = crate::snapshot::export_backup(original.bench.store.view(), GROUP).unwrap();
     import(&store, GROUP, &mut Cursor::new(export.map(Result::unwrap).collect::<Vec<_>>().concat())).unwrap();
     let machine = GraphMachine::open(&store, GROUP).unwrap();
     assert_eq!(

@@ -202,16 +202,6 @@ struct PeerState {
     peer_kind: OnceLock<PeerKind>,
     /// The identity in its certificate.
     identity: OnceLock<ClientIdentity>,
-    /// Per-connection state of the services.
-    state: Mutex<http::Extensions>,
-}
-
-/// The value of a type that all requests of a connection share. It is dropped with the connection.
-pub fn connection_state<T: Default + Send + Sync + 'static>(request: &http::Extensions) -> Arc<T> {
-    let Some(info) = request.get::<ConnectionInfo>() else { return Arc::default() };
-    Arc::clone(
-        info.peer.state.lock().expect("no holder of this lock panics").get_or_insert_default::<Arc<T>>(),
-    )
 }
 
 /// Records whether the connection's first request came from a member or a client.

@@ -47,7 +47,7 @@ use crate::{
 
 pub(crate) use self::admission::ConnectionInfo;
 pub use self::{
-    admission::{certified_user, connection_state, is_certified_client},
+    admission::{certified_user, is_certified_client},
     dial::{Dial, Timing, connect_plain, dial},
     socket::{Socket, raise_backlog},
 };

@@ -335,11 +335,6 @@ impl fmt::Debug for Watched {
     }
 }
 
-/// Simulated requests share no state.
-pub fn connection_state<T: Default>(_request: &tonic::Extensions) -> std::sync::Arc<T> {
-    std::sync::Arc::default()
-}
-
 /// Simulated clients are on machines of their own.
 pub fn is_from_loopback(_request: &tonic::Extensions) -> bool {
     false

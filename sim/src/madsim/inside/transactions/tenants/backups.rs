@@ -62,7 +62,7 @@ async fn take(worker: &Worker, directory: &Path) -> Result<(), Failure> {
     } else {
         worker.client.clone()
     };
-    let (begun, mut saved) = (client.begin_backup(FeatureLevel::CURRENT).await?, Vec::new());
+    let (begun, mut saved) = (client.begin_backup().await?, Vec::new());
     fs::create_dir_all(directory)?;
     let cluster = client.refresh().await?;
     for row in &cluster.partitions {
@@ -71,7 +71,7 @@ async fn take(worker: &Worker, directory: &Path) -> Result<(), Failure> {
         let holder = row.nodes.get(worker.below(row.nodes.len().max(1) as u64) as usize);
         let node = cluster.nodes.iter().find(|node| Some(&node.id) == holder).ok_or("it has no holder")?;
         let (address, partition) = (format!("{}:{}", node.address, node.port), PartitionId(row.partition));
-        let mut parts = client.backup_partition(&address, partition, FeatureLevel::CURRENT).await?;
+        let mut parts = client.backup_partition(&address, partition).await?;
         let mut file = fs::File::create(directory.join(file_name(partition)))?;
         while let Some(part) = parts.message().await? {
             file.write_all(&part.data)?;
