@@ -162,13 +162,7 @@ async fn an_upgraded_cluster_keeps_its_defaults_until_an_admin_changes_them() {
         let change = format!("CALL db.settings.set('bolt_defer_uniqueness', {})", !defers_uniqueness);
         cluster.command(&["query", &change]).await.success();
         assert_eq!(accepts_duplicate(), !defers_uniqueness);
-        let refused = cluster.command(&["query", "CREATE DATABASE acme"]).await;
-        assert!(refused.stderr.contains("allow_create_database"), "{refused:?}");
-        for statement in [
-            "CALL db.settings.set('allow_create_database', true)",
-            "CREATE DATABASE acme",
-            "USE acme CREATE ()",
-        ] {
+        for statement in ["CREATE DATABASE acme", "USE acme CREATE ()"] {
             cluster.command(&["query", statement]).await.success();
         }
         let refused = cluster.command(&["query", "USE system CREATE ()"]).await;

@@ -59,7 +59,8 @@ impl Registers {
     pub(super) const EMPTY: Self = Self { version: 0, values: BTreeMap::new(), writers: Vec::new() };
 
     /// The [`Register::Settings`] that preserve the behaviour of the release with this feature level. New clusters pass through the
-    /// first level, whose release had no Cypher and so nothing that a setting changes.
+    /// first level, whose release had no Cypher and so nothing that a setting changes. Nothing reads `allow_create_database`, but a replica
+    /// that replays the log must write the same bytes as the others did.
     #[doc(hidden)]
     #[must_use]
     pub fn implied_settings(level: FeatureLevel) -> Option<&'static [u8]> {

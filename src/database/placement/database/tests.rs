@@ -201,13 +201,13 @@ fn a_database_reaches_no_group_of_another() {
 }
 
 #[test]
-fn only_an_upgraded_cluster_refuses_new_databases() {
-    for (level, is_refused) in [(1, false), (6, true), (9, true)] {
+fn a_replayed_upgrade_writes_the_settings_that_earlier_releases_wrote() {
+    for (level, is_written) in [(1, false), (6, true), (9, true)] {
         let mut meta = MetaGroup::new(Cluster::new(1).0.into_state(), FeatureLevel::common(level));
         meta.apply(&LevelCommand::Raise { level: FeatureLevel::CURRENT, able: [PeerId(1)].into() }.encode());
         assert_eq!(
             meta.registers().get(Register::Settings).starts_with(b"allow_create_database=false"),
-            is_refused
+            is_written
         );
     }
 }

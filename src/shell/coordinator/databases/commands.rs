@@ -44,7 +44,7 @@ impl Databases {
         tracing::info!(by = login.name(), ?command, "changing databases");
         match command {
             DatabaseCommand::Create { name, if_exists, source, as_of, options, wait } => {
-                self.check_creation()?;
+                self.require_level()?;
                 let source = match source {
                     Some(source) => Some((
                         self.open(&DatabaseRef::name(&source).with_data().map_err(failure)?, login)
@@ -81,20 +81,9 @@ impl Databases {
         }
     }
 
-    fn require_level(&self) -> Result<(), Failure> {
+    pub(super) fn require_level(&self) -> Result<(), Failure> {
         let message = "Several databases need feature level 10: upgrade all members.";
         self.default.router.has_commit_ids().then_some(()).ok_or_else(|| unsupported(message))
-    }
-
-    pub(super) fn check_creation(&self) -> Result<(), Failure> {
-        self.require_level()?;
-        if !self.default.settings().allows_create_database() {
-            return Err(unsupported(
-                "CREATE DATABASE is off, as it is after an upgrade: an application could leave its data in neo4j for a new, empty \
-                 database. An admin allows it with CALL db.settings.set('allow_create_database', true).",
-            ));
-        }
-        Ok(())
     }
 
     /// Whether a command copies a past that an erasure has made incomplete. The command itself reports any error.

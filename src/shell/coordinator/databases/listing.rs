@@ -63,14 +63,7 @@ impl Databases {
         let named = directory.all().filter(|(_, database)| database.lineage.replacement.is_none());
         let mut all = Vec::from_iter(named.filter(|(id, _)| self.is_visible(*id, login)).map(info));
         all[1..].sort_by(|first, second| first.name.cmp(&second.name));
-        // Programs that were written for one database may expect one row.
-        let has_several =
-            directory.iter().next().is_some() || self.default.settings().allows_create_database();
-        all.extend(has_several.then(|| DatabaseInfo {
-            name: SYSTEM_NAME.to_owned(),
-            status: "online",
-            ..DatabaseInfo::default()
-        }));
+        all.push(DatabaseInfo { name: SYSTEM_NAME.to_owned(), status: "online", ..DatabaseInfo::default() });
         all
     }
 }

@@ -30,7 +30,7 @@ impl Databases {
         Box::pin(async move {
             self.catch_up().await?;
             let (name, source) = (name.to_ascii_lowercase(), CopySource::Backup { fingerprint });
-            let checked = self.check_creation().and(super::commands::partition_count(
+            let checked = self.require_level().and(super::commands::partition_count(
                 "create",
                 &name,
                 partitions.into(),

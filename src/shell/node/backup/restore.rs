@@ -222,11 +222,7 @@ impl<'a> Backup<'a> {
         let FirstNode { id, address, data_dir, replication_factor, tuning, .. } = node;
         let (level, mut registers) = (self.level.max(inheritance.level), self.registers.clone());
         if level >= FeatureLevel::COMMIT_IDS {
-            let is_released = !registers.need_level_10() && inheritance.ancestor != IMPORTED;
-            let mut settings = ClusterSettings::at_level(
-                if is_released { FeatureLevel::CHANGE_ROWS } else { level },
-                &registers,
-            );
+            let mut settings = ClusterSettings::decode(registers.get(Register::Settings));
             settings.add_ancestor(split_id(&inheritance.ancestor).0);
             registers.set(Register::Settings, settings.encode());
         }

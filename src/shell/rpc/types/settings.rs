@@ -1,4 +1,4 @@
-//! Settings of the whole cluster, which the meta group keeps. They let an upgraded cluster keep the defaults that it had.
+//! Settings of the whole cluster, which the meta group keeps.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,7 +6,6 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_placement::{Register, Registers, absence};
 
-const ALLOW_CREATE_DATABASE: &str = "allow_create_database";
 const DEFAULT_RETENTION: &str = "default_retention";
 const EDITION: &str = "edition";
 const KEEP_DROPPED: &str = "keep_dropped_databases";
@@ -19,12 +18,11 @@ const RESTORED_FROM: &str = "restored_from";
 const ANCESTORS_MAX: usize = 16;
 
 /// The names of the settings, and their defaults.
-pub const SETTINGS: [(&str, &str); 8] = [
+pub const SETTINGS: [(&str, &str); 7] = [
     (DEFER_UNIQUENESS, "false"),
     (REBUILD_AFTER, "5m"),
     (REPLAY, "true"),
     (SKIP_UNCHANGED, "false"),
-    (ALLOW_CREATE_DATABASE, "true"),
     (KEEP_DROPPED, "24h"),
     (EDITION, "community"),
     (DEFAULT_RETENTION, "forever"),
@@ -85,10 +83,7 @@ impl ClusterSettings {
             (_, None) if SETTINGS.iter().any(|(known, _)| *known == name) => {
                 return Ok(_ = self.0.remove(name));
             }
-            (
-                DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED | ALLOW_CREATE_DATABASE,
-                Some(value @ ("true" | "false")),
-            )
+            (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED, Some(value @ ("true" | "false")))
             | (EDITION, Some(value @ ("community" | "enterprise"))) => {
                 return Ok(_ = self.0.insert(name.into(), value.into()));
             }
@@ -112,7 +107,7 @@ impl ClusterSettings {
             }
             (KEEP_DROPPED, _) => format!("{name} is a time, such as '24h' or '0s'"),
             (EDITION, _) => format!("{name} is 'community' or 'enterprise'"),
-            (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED | ALLOW_CREATE_DATABASE, _) => {
+            (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED, _) => {
                 format!("{name} is true or false")
             }
             (REBUILD_AFTER, _) => {
@@ -141,11 +136,6 @@ impl ClusterSettings {
     /// How long a node may be missing before its replicas are rebuilt. `None`: for ever.
     pub fn rebuild_after(&self) -> Option<Duration> {
         parse_rebuild_delay(self.get(REBUILD_AFTER)).unwrap_or(Some(absence::DELAY))
-    }
-
-    /// False in an upgraded cluster, where an application could otherwise leave its data for a new, empty database.
-    pub fn allows_create_database(&self) -> bool {
-        self.get(ALLOW_CREATE_DATABASE) == "true"
     }
 
     /// How long a drop can be undone.
@@ -207,7 +197,6 @@ mod tests {
             assert!(old.set(name, Some(value)).is_err(), "{name}={value}");
         }
         SETTINGS.iter().for_each(|(name, _)| old.set(name, None).unwrap());
-        assert_eq!(old, of(FeatureLevel::COMMIT_IDS));
-        assert!(old.allows_create_database() && !new.allows_create_database());
+        assert_eq!((old.defers_uniqueness(), old.rebuild_after()), (false, Some(absence::DELAY)));
     }
 }
