@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use serde_json::Value as Json;
+use unicode_width::UnicodeWidthStr as _;
 
 use super::args::Output;
 
@@ -50,7 +51,7 @@ pub(super) fn columns(rows: &[Vec<String>]) -> String {
     for row in &rows {
         widths.resize(widths.len().max(row.len()), 0);
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
+            *width = (*width).max(cell.width());
         }
     }
     let mut text = String::new();
@@ -60,7 +61,7 @@ pub(super) fn columns(rows: &[Vec<String>]) -> String {
         for (width, cell) in widths.iter().zip(row) {
             line.extend(std::iter::repeat_n(' ', gap));
             line.push_str(cell);
-            gap = width - cell.chars().count() + 2;
+            gap = width - cell.width() + 2;
         }
         text.push_str(line.trim_end());
         text.push('\n');
@@ -92,9 +93,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_line_up_by_characters() {
+    fn columns_line_up_by_display_width() {
         let rows = [row!["id", "name"], row![7, "é"], row![123, ""]];
         assert_eq!(columns(&rows), "id   name\n7    é\n123\n");
+        let rows = [row!["言葉", 1], row!["e\u{301}", 2], row!["word", 3]];
+        assert_eq!(columns(&rows), "言葉  1\ne\u{301}     2\nword  3\n");
     }
 
     #[test]

@@ -168,12 +168,11 @@ async fn list(client: &Client, form: &OutputArgs) -> Result<(), ClusterError> {
         "roles": BTreeMap::from_iter(users.iter().map(|(name, roles)| (name, &roles.everywhere))),
         "database_roles": BTreeMap::from_iter(users.iter().map(|(name, roles)| (name, &roles.by_database))),
     });
-    let width = users.keys().map(|name| name.chars().count()).max().unwrap_or(0);
-    let line = |(name, roles): (&String, &Roles)| {
+    let row = |(name, roles): (&String, &Roles)| {
         let roles = roles.text();
-        format!("{name:width$}  {}", if roles.is_empty() { "-" } else { &roles })
+        output::row![name, if roles.is_empty() { "-" } else { &roles }]
     };
-    output::print(form.output, &json, || Vec::from_iter(users.iter().map(line)).join("\n"))
+    output::print(form.output, &json, || output::columns(&Vec::from_iter(users.iter().map(row))))
 }
 
 /// Reports the user's remaining roles. Fails if nothing would change although the user has the role's rights.
