@@ -38,6 +38,8 @@ pub use self::simulated::host::{Acceptor, Access, Connection, Disk, FileId, Host
 pub use self::simulated::{clock, fs, host::host, process, random, scheduler, tasks, thread};
 
 #[cfg(feature = "node")]
+mod backoff;
+#[cfg(feature = "node")]
 mod interrupt;
 #[cfg(feature = "node")]
 mod spawn;
@@ -45,6 +47,7 @@ mod spawn;
 mod timer;
 #[cfg(feature = "node")]
 pub use self::{
+    backoff::{Backoff, jittered},
     interrupt::{Interrupt, Step},
     spawn::spawn,
     timer::{left, sleep_until},

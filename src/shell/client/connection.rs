@@ -25,11 +25,11 @@ use kotoba_rpc::{
         entities::{change_from_wire, marks_to_wire},
     },
 };
+use kotoba_runtime::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::{
-    backoff::Backoff,
     channels::{Channels, Service, check_address},
     failure::{self, CallKind, RequestName, RetryState},
     health::PROBE_INTERVAL,
@@ -399,7 +399,7 @@ impl Client {
                 }
                 settled => return settled,
             }
-            let pause = backoff.next();
+            let pause = backoff.next_pause();
             let too_late = began.elapsed() + pause >= self.shared.options.deadline;
             if too_late || retry.is_denied_everywhere(self.routes().addresses().len()) {
                 let request = RequestName { client_id: &request.client_id, request_id: request.request_id };
@@ -471,7 +471,7 @@ impl Client {
                 settled => return settled,
             }
             self.avoid(&address);
-            let pause = backoff.next();
+            let pause = backoff.next_pause();
             let too_late = began.elapsed() + pause >= self.shared.options.deadline;
             if too_late || retry.is_denied_everywhere(self.routes().addresses().len()) {
                 return Err(match call_kind {

@@ -11,10 +11,10 @@ use kotoba_rpc::{
         database::{DatabaseRef, PARTITIONS_HEADER, split_id},
     },
 };
+use kotoba_runtime::Backoff;
 
 use super::{
     Client,
-    backoff::Backoff,
     failure::{self, CallKind, RetryState},
 };
 
@@ -68,7 +68,7 @@ impl Client {
                 return Err(error);
             }
             self.avoid(&address);
-            tokio::time::sleep(backoff.next()).await;
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 

@@ -17,7 +17,6 @@
 
 #[cfg(not(madsim))]
 mod absence;
-mod backoff;
 mod channels;
 mod codec;
 mod connection;

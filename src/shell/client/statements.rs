@@ -12,6 +12,7 @@ use kotoba_rpc::{
         statements::{datum, value},
     },
 };
+use kotoba_runtime::Backoff;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
@@ -19,7 +20,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
-use super::{backoff::Backoff, connection::Client, failure::CallKind, health::Health};
+use super::{connection::Client, failure::CallKind, health::Health};
 
 /// One part of a statement's streamed result.
 #[derive(Clone, Debug, PartialEq)]
@@ -163,7 +164,7 @@ impl Client {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
-            let pause = backoff.next();
+            let pause = backoff.next_pause();
             let is_retryable = matches!(error, ClusterError::NoLeader)
                 || matches!(error.code(), ErrorCode::Conflict | ErrorCode::Unavailable | ErrorCode::Network);
             if !is_retryable || began.elapsed() + pause >= self.shared.options.deadline {
@@ -428,7 +429,7 @@ impl Statements {
                     })
             }
         };
-        let pause = backoff.next();
+        let pause = backoff.next_pause();
         if !is_safe || began.elapsed() + pause >= self.client.shared.options.deadline {
             return Err(error);
         }

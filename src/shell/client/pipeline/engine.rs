@@ -13,6 +13,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::entities::change_from_wire,
 };
+use kotoba_runtime::Backoff;
 use prost::Message as _;
 use tokio::{
     sync::mpsc,
@@ -25,7 +26,6 @@ use super::{
     window::{InFlightWrite, Stage, Window},
 };
 use crate::{
-    backoff::Backoff,
     codec::EncodedRequest,
     connection::{Client, outcome_of},
     failure::{self, RequestName, RetryState},
@@ -198,7 +198,7 @@ impl Engine {
             return;
         }
         flight.retry.record_failure(error);
-        flight.stage = Stage::Waiting { until: now + flight.backoff.next() };
+        flight.stage = Stage::Waiting { until: now + flight.backoff.next_pause() };
         self.has_waiting = true;
         self.refresh(now);
     }
@@ -207,7 +207,7 @@ impl Engine {
         if self.lanes[lane].generation != generation {
             return;
         }
-        let pause = self.lanes[lane].backoff.next();
+        let pause = self.lanes[lane].backoff.next_pause();
         self.lanes[lane].close(now + pause);
         self.leaders.retain(|_, leader| *leader != lane);
         self.client.avoid(&self.lanes[lane].address);

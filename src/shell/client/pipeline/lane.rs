@@ -3,12 +3,12 @@
 use kotoba_base::limits::{GRPC_MESSAGE_BYTES_MAX, STREAM_IN_FLIGHT_MAX};
 use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::{error::ClusterError, net::credentials::Signed};
+use kotoba_runtime::Backoff;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, codegen::http::uri::PathAndQuery};
 
 use crate::{
-    backoff::Backoff,
     codec::{EncodedRequest, StreamCodec},
     failure::CallKind,
 };

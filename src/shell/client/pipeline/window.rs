@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use kotoba_placement::PartitionId;
+use kotoba_runtime::Backoff;
 use tokio::time::Instant;
 
-use crate::{backoff::Backoff, failure::RetryState};
+use crate::failure::RetryState;
 
 /// The state of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use kotoba_rpc::{
         tls::{error_chain, status_chain},
     },
 };
-use kotoba_runtime::random;
+use kotoba_runtime::{Backoff, jittered};
 use prost::Message as _;
 use tokio::{
     sync::{mpsc, watch},
@@ -127,7 +127,7 @@ pub(super) async fn keep_connected(
             Attempt::Served => {
                 (last_warning, failed_attempts) = (None, 0);
                 backoff.reset();
-                backoff.next()
+                backoff.next_pause()
             }
             // Nodes that start together are not ready for each other at first.
             Attempt::Unreachable(reason) => {
@@ -135,7 +135,7 @@ pub(super) async fn keep_connected(
                 if failed_attempts > ATTEMPTS_QUIET {
                     warn_once(&mut last_warning, &record, reason);
                 }
-                backoff.next()
+                backoff.next_pause()
             }
             Attempt::Refused(reason) => {
                 count(&peers.0.counters.refusals, 1);
@@ -397,55 +397,5 @@ struct ConnectionGuard<'a> {
 impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
         self.queue.close(self.connection);
-    }
-}
-
-/// Exponential backoff with jitter, so that nodes do not dial in lockstep.
-#[derive(Debug)]
-pub(crate) struct Backoff {
-    min: Duration,
-    max: Duration,
-    next: Duration,
-}
-
-impl Backoff {
-    pub(crate) fn new(min: Duration, max: Duration) -> Self {
-        Self { min, max, next: min }
-    }
-
-    pub(crate) fn next(&mut self) -> Duration {
-        let pause = self.next;
-        self.next = (pause * 2).min(self.max);
-        jittered(pause)
-    }
-
-    pub(crate) fn reset(&mut self) {
-        self.next = self.min;
-    }
-}
-
-/// Between half and all of a pause.
-fn jittered(pause: Duration) -> Duration {
-    // Without random bytes the pause is merely not jittered.
-    let share = random::u32().unwrap_or(u32::MAX);
-    pause / 2 + (pause / 2).mul_f64(f64::from(share) / f64::from(u32::MAX))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_double_up_to_their_limit() {
-        let (min, max) = (Duration::from_millis(50), Duration::from_secs(1));
-        let mut backoff = Backoff::new(min, max);
-        let mut full = min;
-        for _ in 0..10 {
-            let pause = backoff.next();
-            assert!(pause >= full / 2 && pause <= full, "{pause:?} of {full:?}");
-            full = (full * 2).min(max);
-        }
-        backoff.reset();
-        assert!(backoff.next() <= min);
     }
 }
