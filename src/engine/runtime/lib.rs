@@ -42,6 +42,8 @@ mod backoff;
 #[cfg(feature = "node")]
 mod interrupt;
 #[cfg(feature = "node")]
+mod locking;
+#[cfg(feature = "node")]
 mod spawn;
 #[cfg(feature = "node")]
 mod timer;
@@ -49,6 +51,7 @@ mod timer;
 pub use self::{
     backoff::{Backoff, jittered},
     interrupt::{Interrupt, Step},
+    locking::{MutexExt, RwLockExt},
     spawn::spawn,
     timer::{left, sleep_until},
 };

@@ -11,6 +11,7 @@ use kotoba_rpc::{
     error::{ClusterError, TOO_STALE},
     types::{QueryOptions, ReadLevel},
 };
+use kotoba_runtime::MutexExt as _;
 use kotoba_txn::Timestamp;
 use tokio::time::timeout;
 
@@ -45,7 +46,7 @@ impl TransactionManager {
         activity: &Arc<Activity>,
         after: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
-        let shared = || self.shared_snapshot.lock().expect("no holder of this lock panics");
+        let shared = || self.shared_snapshot.locked();
         let epoch_to_share = {
             let mut shared = shared();
             let epoch = self.router.handle.database.append_epoch.load(Acquire);

@@ -8,6 +8,7 @@ use std::{
 use kotoba_client::{Client, Part};
 use kotoba_query::{Map, Procedures, Value, functions};
 use kotoba_rpc::error::ClusterError;
+use kotoba_runtime::MutexExt as _;
 use rustyline::{
     Context, Helper,
     completion::{Completer, FilenameCompleter},
@@ -85,7 +86,7 @@ impl Words {
             } else {
                 name.to_owned()
             };
-            self.0.lock().expect("no holder of this lock panics").insert((mark, name));
+            self.0.locked().insert((mark, name));
         }
     }
 
@@ -109,7 +110,7 @@ impl Words {
             Some('$') => '$',
             _ => ' ',
         };
-        let words = self.0.lock().expect("no holder of this lock panics");
+        let words = self.0.locked();
         let fitting = words.iter().filter(|(of, word)| {
             *of == mark && word.trim_start_matches('`').to_lowercase().starts_with(&begun)
         });

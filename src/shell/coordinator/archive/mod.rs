@@ -23,6 +23,7 @@ use std::{
 
 use kotoba_archive::{Folder, Store};
 use kotoba_placement::database::DatabaseId;
+use kotoba_runtime::MutexExt as _;
 use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
 
@@ -129,6 +130,6 @@ impl ArchiveService {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        self.state.locked()
     }
 }

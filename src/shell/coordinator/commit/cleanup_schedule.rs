@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use kotoba_runtime::MutexExt as _;
 use kotoba_txn::Entry;
 use tokio::time::Instant;
 
@@ -51,7 +52,7 @@ impl CleanupSchedule {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.locked()
     }
 }
 

@@ -20,6 +20,7 @@ use std::{
 
 use kotoba_isolation::{errors::conflict, read_set::Reads};
 use kotoba_rpc::error::ClusterError;
+use kotoba_runtime::MutexExt as _;
 use kotoba_txn::{Attempt, Footprint};
 
 use self::lease::Lease;
@@ -70,7 +71,7 @@ impl Contention {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        self.state.locked()
     }
 }
 

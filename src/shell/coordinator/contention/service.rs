@@ -9,6 +9,7 @@ use std::{
 use kotoba_consensus::raft::GroupId;
 use kotoba_isolation::footprint::ConflictRate;
 use kotoba_node::routing::{Route, Router};
+use kotoba_runtime::MutexExt as _;
 use kotoba_txn::{Attempt, Footprint, HotKeys, LockStatus, LockTable};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -85,16 +86,16 @@ impl LockState {
     }
 
     pub(crate) fn hot_keys(&self) -> Option<Arc<HotKeys>> {
-        self.hot.lock().expect("no holder of this lock panics").clone()
+        self.hot.locked().clone()
     }
 
     /// Takes the hot keys that came with a timestamp.
     pub(crate) fn learn(&self, hot: HotKeys) {
-        *self.hot.lock().expect("no holder of this lock panics") = (!hot.0.is_empty()).then(|| Arc::new(hot));
+        *self.hot.locked() = (!hot.0.is_empty()).then(|| Arc::new(hot));
     }
 
     fn table(&self) -> MutexGuard<'_, LockTable> {
-        self.table.lock().expect("no holder of this lock panics")
+        self.table.locked()
     }
 }
 

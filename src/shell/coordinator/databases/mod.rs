@@ -41,7 +41,7 @@ use kotoba_node::{
 use kotoba_placement::database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId, SYSTEM_NAME};
 use kotoba_query::Pool;
 use kotoba_rpc::{error::ClusterError, net::database::DatabaseRef, types::Role};
-use kotoba_runtime::scheduler::Scheduler;
+use kotoba_runtime::{MutexExt as _, scheduler::Scheduler};
 use kotoba_search::IndexDirectory;
 use tokio::task::JoinHandle;
 
@@ -239,7 +239,7 @@ impl Databases {
     }
 
     pub(crate) fn others(&self) -> MutexGuard<'_, BTreeMap<LayoutId, Arc<TransactionManager>>> {
-        self.others.lock().expect("no holder of this lock panics")
+        self.others.locked()
     }
 }
 

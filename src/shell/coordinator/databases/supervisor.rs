@@ -8,6 +8,7 @@ use std::{
 use futures_util::future::join3;
 use kotoba_consensus::raft::GroupId;
 use kotoba_placement::database::{DatabaseId, DatabaseStatus, Directory};
+use kotoba_runtime::MutexExt as _;
 use tokio::{
     sync::watch,
     task::JoinHandle,
@@ -90,7 +91,7 @@ impl Databases {
     /// The meta group's leader resumes a copy or a replacement at once, and any other job once it has seen it at two consecutive ticks.
     fn resume_jobs(self: &Arc<Self>, is_tick: bool) {
         let (directory, now) = (self.directory(), self.now());
-        let mut jobs = self.jobs.lock().expect("no holder of this lock panics");
+        let mut jobs = self.jobs.locked();
         jobs.retain(|id, task| {
             task.as_ref().is_some_and(|task| !task.is_finished()) || directory.next_step(*id, now).is_some()
         });

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use kotoba_node::handle::NodeHandle;
 use kotoba_placement::database::DatabaseId;
 use kotoba_query::gds::CachedGraph;
+use kotoba_runtime::MutexExt as _;
 use tokio::sync::oneshot;
 
 #[derive(Debug)]
@@ -78,6 +79,6 @@ impl GraphCache {
     }
 
     fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
-        self.entries.lock().expect("no holder of this lock panics")
+        self.entries.locked()
     }
 }

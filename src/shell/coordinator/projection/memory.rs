@@ -13,6 +13,7 @@ use std::{
 
 use kotoba_node::handle::database::Phase;
 use kotoba_placement::database::LayoutId;
+use kotoba_runtime::MutexExt as _;
 use kotoba_txn::Timestamp;
 
 use super::ProjectionService;
@@ -54,7 +55,7 @@ impl ProjectionMemory {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("no holder of this lock panics")
+        self.ledger.locked()
     }
 }
 

@@ -32,7 +32,7 @@ use kotoba_isolation::{
 use kotoba_node::routing::Router;
 use kotoba_query::{Benefit, Failure, IndexKey, Statement};
 use kotoba_rpc::types::resources::NoProjection;
-use kotoba_runtime::left;
+use kotoba_runtime::{MutexExt as _, left};
 use kotoba_txn::Timestamp;
 use tokio::{
     sync::watch,
@@ -255,7 +255,7 @@ impl ProjectionService {
     }
 
     fn open(&self) -> MutexGuard<'_, Vec<Weak<ProjectionPin>>> {
-        self.open.lock().expect("no holder of this lock panics")
+        self.open.locked()
     }
 
     /// The open transactions that have no snapshot yet and start at a timestamp or later, oldest first.

@@ -14,7 +14,7 @@ use std::{
 use kotoba_consensus::raft::PeerId;
 use kotoba_placement::database::DatabaseId;
 use kotoba_query::{EntityKind, IndexKey};
-use kotoba_runtime::{fs, tasks};
+use kotoba_runtime::{MutexExt as _, fs, tasks};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{Databases, TransactionManager, history::retention::unless_stopped, read::remote::RemoteRequest};
@@ -56,7 +56,7 @@ impl WarmUp {
     }
 
     fn notices(&self) -> MutexGuard<'_, BTreeMap<PeerId, Instant>> {
-        self.notices.lock().expect("no holder of this lock panics")
+        self.notices.locked()
     }
 }
 

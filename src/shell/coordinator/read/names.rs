@@ -9,6 +9,7 @@ use kotoba_isolation::{
     reader::{Blocks, PartitionRead},
 };
 use kotoba_query::{Counted, Graph, NameKind};
+use kotoba_runtime::MutexExt as _;
 
 use crate::{Transaction, supervision::activity::Protocol};
 
@@ -20,7 +21,7 @@ pub(crate) struct KnownLabels(Mutex<HashSet<Arc<str>>>);
 
 impl KnownLabels {
     fn lock(&self) -> MutexGuard<'_, HashSet<Arc<str>>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.locked()
     }
 }
 

@@ -32,7 +32,7 @@ use kotoba_rpc::{
     net,
     wire::errors,
 };
-use kotoba_runtime::{left, scheduler::Scheduler};
+use kotoba_runtime::{MutexExt as _, left, scheduler::Scheduler};
 use kotoba_txn::{LeaderWindow, Timestamp};
 use prost::Message as _;
 use tokio::time::{Instant, timeout};
@@ -78,7 +78,7 @@ impl ResponseMemory {
 
     pub(super) fn hold(&self, bytes: usize) -> Result<(), ClusterError> {
         let bytes = bytes + probe::memory_pressure();
-        self.0.lock().expect("no holder of this lock panics").try_hold(bytes).map_err(|more| {
+        self.0.locked().try_hold(bytes).map_err(|more| {
             ClusterError::new(
                 ErrorCode::TooLarge,
                 format!("Reading from the graph needs {more}: read less at a time"),

@@ -7,6 +7,7 @@ use kotoba_node::handle::database::DatabaseState;
 use kotoba_placement::Register;
 use kotoba_query::{EntityKind, Index};
 use kotoba_rpc::error::ClusterError;
+use kotoba_runtime::MutexExt as _;
 
 #[derive(Debug)]
 pub(crate) struct SchemaCache {
@@ -49,6 +50,6 @@ impl SchemaCache {
     }
 
     fn latest(&self) -> MutexGuard<'_, Option<Arc<DecodedSchema>>> {
-        self.latest.lock().expect("no holder of this lock panics")
+        self.latest.locked()
     }
 }

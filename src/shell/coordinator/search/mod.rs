@@ -24,7 +24,7 @@ use std::{
 
 use kotoba_isolation::{Locality, ReadSnapshot, access::search::IndexContents};
 use kotoba_query::{SearchIndex, search::SearchView};
-use kotoba_runtime::left;
+use kotoba_runtime::{MutexExt as _, left};
 use kotoba_search::{self as search, IndexDirectory};
 use kotoba_txn::Timestamp;
 use tokio::{
@@ -99,7 +99,7 @@ impl SearchService {
     }
 
     fn indexes(&self) -> MutexGuard<'_, BTreeMap<IndexId, Arc<LocalIndex>>> {
-        self.indexes.lock().expect("no holder of this lock panics")
+        self.indexes.locked()
     }
 }
 

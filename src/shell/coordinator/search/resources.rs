@@ -7,6 +7,7 @@ use std::{
 
 use kotoba_placement::database::DatabaseId;
 use kotoba_query::{Pool, Share};
+use kotoba_runtime::MutexExt as _;
 use kotoba_search::MergePermit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -93,7 +94,7 @@ impl SearchResources {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("no holder of this lock panics")
+        self.ledger.locked()
     }
 }
 

@@ -10,6 +10,7 @@ use kotoba_base::limits::LABEL_BYTES_MAX;
 use kotoba_graph::Kind;
 use kotoba_node::routing::Router;
 use kotoba_query::Counted;
+use kotoba_runtime::MutexExt as _;
 use tokio::time::Instant;
 
 /// The cached estimates of each kind, at most.
@@ -67,6 +68,6 @@ impl CardinalityEstimator {
 
     fn estimates(&self, kind: Kind) -> MutexGuard<'_, Estimates> {
         let estimates = if kind == Kind::Node { &self.nodes } else { &self.edges };
-        estimates.lock().expect("no holder of this lock panics")
+        estimates.locked()
     }
 }

@@ -13,6 +13,7 @@ use kotoba_isolation::{
 use kotoba_placement::database::DatabaseId;
 use kotoba_query::{Error, Failure, Monitor as _, Share, Statement};
 use kotoba_rpc::{error::ErrorCode, types::Role};
+use kotoba_runtime::MutexExt as _;
 
 use crate::{
     TransactionManager,
@@ -107,7 +108,7 @@ impl PlanCache {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().expect("no holder of this lock panics")
+        self.entries.locked()
     }
 }
 

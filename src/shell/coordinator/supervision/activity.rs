@@ -23,7 +23,7 @@ use kotoba_rpc::{
     error::{UNAVAILABLE, UNKNOWN_OUTCOME},
     types::{Role, settings::Setting},
 };
-use kotoba_runtime::{Interrupt, Step, scheduler::checkpoint, sleep_until};
+use kotoba_runtime::{Interrupt, MutexExt as _, Step, scheduler::checkpoint, sleep_until};
 use kotoba_txn::Timestamp;
 use tokio::{sync::Notify, time::Instant};
 
@@ -253,11 +253,11 @@ impl TransactionManager {
 
 impl Activity {
     pub(crate) fn database(&self) -> Arc<DatabaseState> {
-        Arc::clone(&self.database.lock().expect("no holder of this lock panics"))
+        Arc::clone(&self.database.locked())
     }
 
     pub(crate) fn move_to(&self, database: &Arc<DatabaseState>) {
-        *self.database.lock().expect("no holder of this lock panics") = Arc::clone(database);
+        *self.database.locked() = Arc::clone(database);
         self.tenant.store(database.id.0, Relaxed);
         self.check_database(database);
     }
@@ -271,7 +271,7 @@ impl Activity {
     }
 
     pub(crate) fn statement(&self) -> MutexGuard<'_, CurrentStatement> {
-        self.statement.lock().expect("no holder of this lock panics")
+        self.statement.locked()
     }
 
     /// The pins that hold a projection, each with the version of that.
@@ -289,7 +289,7 @@ impl Activity {
     }
 
     fn pins(&self) -> MutexGuard<'_, Vec<Weak<ProjectionPin>>> {
-        self.pins.lock().expect("no holder of this lock panics")
+        self.pins.locked()
     }
 
     pub(crate) fn begin_statement(&self, text: &str) {

@@ -7,6 +7,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::MutexExt as _;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -65,11 +66,11 @@ impl Drain {
     /// Records that a routing driver still sends work here.
     #[cfg(not(madsim))]
     pub fn note_routed_request(&self) {
-        *self.last_routed_request.lock().expect("no holder of this lock panics") = Some(Instant::now());
+        *self.last_routed_request.locked() = Some(Instant::now());
     }
 
     fn have_drivers_left(&self) -> bool {
-        let last = *self.last_routed_request.lock().expect("no holder of this lock panics");
+        let last = *self.last_routed_request.locked();
         last.is_none_or(|last| last.elapsed() >= DRIVER_RETRY)
     }
 }

@@ -17,7 +17,7 @@ use kotoba_consensus::raft::PeerId;
 use kotoba_node::users::Login;
 use kotoba_query::{Termination, TransactionInfo, Value, before_password};
 use kotoba_rpc::types::Role;
-use kotoba_runtime::clock;
+use kotoba_runtime::{MutexExt as _, clock};
 use serde::{Deserialize, Serialize};
 
 use super::activity::{Abort, Activity};
@@ -71,7 +71,7 @@ pub(crate) type Terminations = BTreeMap<u64, (String, bool)>;
 
 impl Shard {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<Activity>>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.locked()
     }
 }
 

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use kotoba_base::hashed::HashMap;
 use kotoba_query::Value;
 use kotoba_rpc::error::ClusterError;
+use kotoba_runtime::MutexExt as _;
 use serde::{Deserialize, Serialize};
 
 use super::registry::PEER_TIMEOUT;
@@ -61,7 +62,7 @@ impl StatementStatistics {
     }
 
     fn costs(&self) -> MutexGuard<'_, HashMap<Key, Cost>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.locked()
     }
 }
 

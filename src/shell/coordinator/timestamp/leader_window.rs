@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard};
 
+use kotoba_runtime::MutexExt as _;
 use kotoba_txn::{LeaderWindow, Requester, Timestamp};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
@@ -57,7 +58,7 @@ impl Latest {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<LeaderWindow>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.locked()
     }
 }
 

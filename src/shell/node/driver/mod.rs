@@ -58,6 +58,7 @@ use kotoba_placement::{
     database::{ControlState, LayoutId},
 };
 use kotoba_rpc::error::ErrorCode;
+use kotoba_runtime::RwLockExt as _;
 use kotoba_storage::wal::{DiskError, WalEvent, WalHandle};
 use kotoba_txn::{Timestamp, WriteScope};
 pub(crate) use replicas::routes_of;
@@ -213,7 +214,7 @@ impl<V: Send + 'static> Driver<V> {
             (held.group, GroupState::new(held, layout))
         };
         let groups: GroupMap<_> = parts.groups.into_iter().map(state_of).collect();
-        let mut hints = parts.shared.hints.write().expect("no holder of this lock panics");
+        let mut hints = parts.shared.hints.write_locked();
         groups.iter().for_each(|(&group, state)| hints.insert(group, Arc::clone(&state.hint)));
         drop(hints);
         let suspended =

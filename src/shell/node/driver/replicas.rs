@@ -9,6 +9,7 @@ use kotoba_consensus::{
 };
 use kotoba_placement::{MetaState, database::LayoutId};
 use kotoba_rpc::error::ErrorCode;
+use kotoba_runtime::RwLockExt as _;
 
 use super::{Driver, HeldGroup, founding::first_state, groups::GroupState};
 use crate::{
@@ -103,7 +104,7 @@ impl<V: Send + 'static> Driver<V> {
         let (group, state) = (held.group, GroupState::new(held, layout));
         let hint = Arc::clone(&state.hint);
         self.groups.insert(group, state);
-        self.shared.hints.write().expect("no holder of this lock panics").insert(group, hint);
+        self.shared.hints.write_locked().insert(group, hint);
     }
 
     pub(super) fn end_replica(&mut self, group: GroupId) {
@@ -113,7 +114,7 @@ impl<V: Send + 'static> Driver<V> {
         state.fail(&moved);
         self.refuse_reads(group, &moved);
         self.refuse_transfer(group, &moved);
-        self.shared.hints.write().expect("no holder of this lock panics").remove(&group);
+        self.shared.hints.write_locked().remove(&group);
         let queued = self.replicas.queued_writes().len();
         self.commits.forget(group);
         self.suspended.remove(&group);

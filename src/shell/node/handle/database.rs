@@ -11,6 +11,7 @@ use kotoba_placement::{
     database::{ControlState, DatabaseId},
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::{MutexExt as _, RwLockExt as _};
 use kotoba_txn::{AppendCounts, Timestamp};
 use tokio::sync::watch;
 
@@ -83,7 +84,7 @@ impl DatabaseState {
 
     /// What the driver has appended to its partitions.
     pub fn append_counts(&self) -> MutexGuard<'_, AppendCounts> {
-        self.append_counts.lock().expect("no holder of this lock panics")
+        self.append_counts.locked()
     }
 
     /// The highest timestamp that this node knows to have been issued.
@@ -103,7 +104,7 @@ impl DatabaseState {
     }
 
     pub fn anchors(&self) -> Arc<TimeAnchors> {
-        Arc::clone(&self.anchors.read().expect("no holder of this lock panics"))
+        Arc::clone(&self.anchors.read_locked())
     }
 
     /// Caches committed registers, unless newer ones are known.
@@ -126,7 +127,7 @@ impl DatabaseState {
         self.reserved.fetch_max(control.reserved, Ordering::AcqRel);
         self.learn_registers(&control.registers);
         let latest = |anchors: &TimeAnchors| anchors.as_slice().last().map(|anchor| anchor.timestamp);
-        let mut anchors = self.anchors.write().expect("no holder of this lock panics");
+        let mut anchors = self.anchors.write_locked();
         if latest(&control.anchors) > latest(&anchors) {
             *anchors = Arc::new(control.anchors.clone());
         }

@@ -11,6 +11,7 @@ use std::{
 use kotoba_consensus::raft::PeerId;
 use kotoba_placement::{PartitionId, capacity::Capacities};
 use kotoba_rpc::error::{ClusterError, DISKS_FULL, ErrorCode};
+use kotoba_runtime::MutexExt as _;
 
 use super::NodeHandle;
 
@@ -43,7 +44,7 @@ impl Disks {
     }
 
     fn known(&self) -> MutexGuard<'_, (Capacities, BTreeSet<PeerId>)> {
-        self.known.lock().expect("no holder of this lock panics")
+        self.known.locked()
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use kotoba_placement::health::DiskSample;
+use kotoba_runtime::MutexExt as _;
 use tokio::time::Instant;
 
 /// Times the log's flushes, the unfinished one included: a hung disk never reports.
@@ -50,6 +51,6 @@ impl FlushTimer {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.locked()
     }
 }

@@ -8,7 +8,7 @@ use std::sync::{
 use kotoba_consensus::raft::{Index, PeerId, RoleKind, Term};
 use kotoba_graph::seal::Seal;
 use kotoba_rpc::types::Staleness;
-use kotoba_runtime::clock;
+use kotoba_runtime::{MutexExt as _, clock};
 use tokio::time::Instant;
 
 use super::{recency::Recency, status::GroupFault};
@@ -83,18 +83,18 @@ impl GroupHint {
     }
 
     fn recency(&self) -> MutexGuard<'_, Recency> {
-        self.recency.lock().expect("no holder of this lock panics")
+        self.recency.locked()
     }
 
     /// The local state digest at a verification marker, if that was the last marker.
     pub fn digest_at(&self, marker: Index) -> Option<u128> {
-        let (index, digest) = *self.compared.lock().expect("no holder of this lock panics");
+        let (index, digest) = *self.compared.locked();
         (index == marker).then_some(digest)
     }
 
     /// Publishes a digest for comparison with other replicas.
     pub(crate) fn set_digest_at(&self, marker: Index, digest: u128) {
-        *self.compared.lock().expect("no holder of this lock panics") = (marker, digest);
+        *self.compared.locked() = (marker, digest);
     }
 
     pub(crate) fn set_replay_end(&self, index: Index) {

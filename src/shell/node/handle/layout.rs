@@ -10,6 +10,7 @@ use kotoba_placement::{
     MetaState,
     database::{DatabaseStatus, Directory, LayoutId},
 };
+use kotoba_runtime::MutexExt as _;
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,
@@ -75,11 +76,11 @@ impl LayoutState {
 
     /// Only the first call gets them: a layout has one coordinator on a node.
     pub fn take_timestamp_requests(&self) -> Option<TimestampRequests> {
-        self.untaken.lock().expect("no holder of this lock panics").take()
+        self.untaken.locked().take()
     }
 
     pub(super) fn view_of(&self, meta: &MetaState) -> Arc<MetaState> {
-        let mut view = self.view.lock().expect("no holder of this lock panics");
+        let mut view = self.view.locked();
         view.take_if(|view| view.map.epoch < meta.map.epoch);
         Arc::clone(view.get_or_insert_with(|| {
             let (members, announced, zones) =

@@ -40,6 +40,7 @@ use kotoba_rpc::{
     types::HealthProblem,
     wire::{GroupMembers, InboundFrame},
 };
+use kotoba_runtime::RwLockExt as _;
 use kotoba_txn::{LeaderWindow, SingleNodeCommit, Timestamp, WriteScope};
 pub use shared::Shared;
 use tokio::sync::{mpsc, oneshot};
@@ -321,7 +322,7 @@ impl NodeHandle {
 
     /// The global ids of this node's replicas that have lost only their state, with their applied indexes.
     pub fn lost_states(&self) -> Vec<(GroupId, Index)> {
-        let hints = self.shared.hints.read().expect("no holder of this lock panics");
+        let hints = self.shared.hints.read_locked();
         let lost = hints.iter().filter(|(_, hint)| hint.fault().is_some_and(GroupFault::is_lost_state));
         lost.map(|(group, hint)| (*group, hint.applied())).collect()
     }
@@ -338,7 +339,7 @@ impl NodeHandle {
 
     /// This node's replicas of all databases, by their global ids.
     pub fn all_hints(&self) -> Vec<(GroupId, Arc<GroupHint>)> {
-        let hints = self.shared.hints.read().expect("no holder of this lock panics");
+        let hints = self.shared.hints.read_locked();
         hints.iter().map(|(group, hint)| (*group, Arc::clone(hint))).collect()
     }
 
@@ -448,12 +449,7 @@ impl NodeHandle {
 
     /// The hint for a local replica.
     pub fn hint(&self, group: GroupId) -> Option<Arc<GroupHint>> {
-        self.shared
-            .hints
-            .read()
-            .expect("no holder of this lock panics")
-            .get(&self.layout.group(group))
-            .cloned()
+        self.shared.hints.read_locked().get(&self.layout.group(group)).cloned()
     }
 
     /// The meta group's state as applied here, with the layout's map. That of the genesis layout has all other groups too.

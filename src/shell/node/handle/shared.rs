@@ -17,6 +17,7 @@ use kotoba_placement::{
     health::HealthView,
 };
 use kotoba_rpc::types::ClusterEvent;
+use kotoba_runtime::RwLockExt as _;
 use kotoba_storage::wal::WalMetrics;
 use tokio::sync::{broadcast, watch};
 
@@ -98,12 +99,12 @@ impl Shared {
 
     /// The members, and the groups of all databases.
     pub fn meta(&self) -> Arc<MetaState> {
-        Arc::clone(&self.meta.read().expect("no holder of this lock panics"))
+        Arc::clone(&self.meta.read_locked())
     }
 
     /// The meta state together with the matching directory.
     pub fn meta_and_directory(&self) -> (Arc<MetaState>, Arc<Directory>) {
-        let meta = self.meta.read().expect("no holder of this lock panics");
+        let meta = self.meta.read_locked();
         (Arc::clone(&meta), self.directory())
     }
 
@@ -113,12 +114,12 @@ impl Shared {
 
     /// `None`: it is deleted, or not known yet.
     pub fn layout(&self, id: LayoutId) -> Option<Arc<LayoutState>> {
-        self.layouts.read().expect("no holder of this lock panics").get(&id).cloned()
+        self.layouts.read_locked().get(&id).cloned()
     }
 
     /// The members that are marked absent.
     pub fn absent(&self) -> BTreeSet<PeerId> {
-        self.absent.read().expect("no holder of this lock panics").clone()
+        self.absent.read_locked().clone()
     }
 
     /// Plans the next replica moves, given the absent members.
@@ -131,11 +132,11 @@ impl Shared {
         self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
         self.default_database.learn_control(meta.control());
         let (absent, directory, meta) = (meta.absent().clone(), meta.directory(), meta.into_state());
-        let mut known = self.meta.write().expect("no holder of this lock panics");
+        let mut known = self.meta.write_locked();
         if meta.map.epoch < known.map.epoch {
             return None;
         }
-        *self.absent.write().expect("no holder of this lock panics") = absent;
+        *self.absent.write_locked() = absent;
         if directory.version() > self.directory().version() {
             self.learn_directory(&directory);
         }
@@ -144,7 +145,7 @@ impl Shared {
     }
 
     fn learn_directory(&self, directory: &Arc<Directory>) {
-        let mut layouts = self.layouts.write().expect("no holder of this lock panics");
+        let mut layouts = self.layouts.write_locked();
         for (id, database) in directory.all() {
             let count = directory.partitions(id.home()).unwrap_or(1);
             let new = || LayoutState::new(id.home(), DatabaseState::new(id, &database.name), count);

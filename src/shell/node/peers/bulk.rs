@@ -14,6 +14,7 @@ use std::{
 
 use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::net::tls::{error_chain, status_chain};
+use kotoba_runtime::MutexExt as _;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -50,7 +51,7 @@ impl fmt::Debug for BulkSender {
 impl BulkSender {
     /// Queues a chunk, and opens a connection if there is none.
     pub(super) fn send(&self, peers: &Peers, peer: PeerId, message: v1::RaftMessage) -> Pushed {
-        let mut link = self.0.lock().expect("no holder of this lock panics");
+        let mut link = self.0.locked();
         let live = link.take().filter(|link| !link.chunks.is_closed());
         let live = live.unwrap_or_else(|| open(peers.clone(), peer));
         let pushed = live.push(message);
@@ -60,7 +61,7 @@ impl BulkSender {
 
     /// Closes the connection once its queue is drained.
     pub(super) fn close(&self) {
-        *self.0.lock().expect("no holder of this lock panics") = None;
+        *self.0.locked() = None;
     }
 }
 

@@ -1,10 +1,6 @@
 //! Runs [`Gossip`] over the streams to the other nodes.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::raft::PeerId;
@@ -14,6 +10,7 @@ use kotoba_placement::{
     gossip::{Gossip, Health, Heartbeat, Link, MemberLiveness, Message, Timing},
 };
 use kotoba_rpc::types::config::MembershipConfig;
+use kotoba_runtime::{MutexExt as _, RwLockExt as _};
 use tokio::time::sleep_until;
 
 use super::{Member, Peers};
@@ -27,10 +24,6 @@ pub(super) struct GossipState {
     gossip: Gossip,
     /// Counted in ticks: a node that was paused does not blame the others for its silence.
     now: Duration,
-}
-
-fn lock(state: &Mutex<GossipState>) -> MutexGuard<'_, GossipState> {
-    state.lock().expect("no holder of this lock panics")
 }
 
 impl Peers {
@@ -50,7 +43,7 @@ impl Peers {
         while let Some(links) = self.links() {
             let before = self.member_liveness();
             let messages = {
-                let GossipState { gossip, now } = &mut *lock(state);
+                let GossipState { gossip, now } = &mut *state.locked();
                 *now += tick;
                 gossip.tick(*now, &links)
             };
@@ -64,7 +57,7 @@ impl Peers {
 
     /// The other members' liveness, according to gossip.
     pub fn member_liveness(&self) -> BTreeMap<PeerId, MemberLiveness> {
-        self.0.gossip_state.get().map(|state| lock(state).gossip.others().clone()).unwrap_or_default()
+        self.0.gossip_state.get().map(|state| state.locked().gossip.others().clone()).unwrap_or_default()
     }
 
     pub(super) fn receive_gossip(&self, from: PeerId, message: &v1::Gossip) {
@@ -75,7 +68,7 @@ impl Peers {
             age: Duration::from_millis(heartbeat.age_millis),
         });
         let answer = {
-            let GossipState { gossip, now } = &mut *lock(state);
+            let GossipState { gossip, now } = &mut *state.locked();
             gossip.receive(*now, from, &Message { heartbeats: heartbeats.collect(), asks: message.asks })
         };
         if let Some(answer) = answer {
@@ -98,7 +91,7 @@ impl Peers {
 
     /// `None` once the streams are closed.
     fn links(&self) -> Option<BTreeMap<PeerId, Link>> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
+        let members = self.0.members.read_locked();
         let up = if members.level >= FeatureLevel::CATALOGUE { Link::Up } else { Link::UpWithoutGossip };
         let link = |member: &Member| if member.queue.is_connected() { up } else { Link::Down };
         (!members.closed)

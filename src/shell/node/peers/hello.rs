@@ -11,6 +11,7 @@ use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_placement::{ClusterId, GenesisMember, Incarnation, MemberStatus, NodeId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::RwLockExt as _;
 use thiserror::Error;
 use tonic::{Code, Status, metadata::MetadataValue};
 
@@ -63,45 +64,45 @@ impl LocalHello {
 
     /// Advertises the node's cluster, if its identity has one.
     pub(crate) fn update(&self, identity: &Identity) {
-        set_membership(&mut self.0.write().expect("no holder of this lock panics"), identity);
+        set_membership(&mut self.0.write_locked(), identity);
     }
 
     /// Advertises that the node leads only if no other node can.
     pub fn set_election_delay(&self) {
-        self.0.write().expect("no holder of this lock panics").has_election_delay = true;
+        self.0.write_locked().has_election_delay = true;
     }
 
     /// Advertises support for feature levels up to this one.
     pub fn offer(&self, level: FeatureLevel) {
-        self.0.write().expect("no holder of this lock panics").feature_level = level.number();
+        self.0.write_locked().feature_level = level.number();
     }
 
     /// The highest feature level that the node advertises.
     pub fn offered(&self) -> FeatureLevel {
-        FeatureLevel::common(self.0.read().expect("no holder of this lock panics").feature_level)
+        FeatureLevel::common(self.0.read_locked().feature_level)
     }
 
     /// Advertises the data directory's format.
     pub fn set_data_dir_format(&self, format: u32) {
-        self.0.write().expect("no holder of this lock panics").data_dir_format = format;
+        self.0.write_locked().data_dir_format = format;
     }
 
     /// Advertises the node's Bolt address.
     pub fn serve_bolt(&self, address: String) {
-        self.0.write().expect("no holder of this lock panics").bolt_address = address;
+        self.0.write_locked().bolt_address = address;
     }
 
     pub(super) fn is_at(&self, address: &str) -> bool {
-        self.0.read().expect("no holder of this lock panics").address == address
+        self.0.read_locked().address == address
     }
 
     /// The challenge that other nodes sign to authenticate to this one.
     pub fn challenge(&self) -> Challenge {
-        Challenge::of(&self.0.read().expect("no holder of this lock panics"))
+        Challenge::of(&self.0.read_locked())
     }
 
     pub(crate) fn current(&self) -> v1::Hello {
-        self.0.read().expect("no holder of this lock panics").clone()
+        self.0.read_locked().clone()
     }
 
     /// The hello with only the fields that identify a member.

@@ -15,6 +15,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::channels::Prover,
 };
+use kotoba_runtime::{MutexExt as _, RwLockExt as _};
 use tokio::sync::watch;
 
 use super::Peers;
@@ -87,10 +88,10 @@ impl Authenticator {
 
 impl Prover for Peers {
     fn proof_for(&self, address: &str) -> Option<Bytes> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
+        let members = self.0.members.read_locked();
         // A member that is down may still be registered at the address of one that has moved there.
         let candidates = members.by_peer.values().filter_map(|member| {
-            let (stated, proof) = &*member.proof.lock().expect("no holder of this lock panics");
+            let (stated, proof) = &*member.proof.locked();
             let rank = (stated == address && member.queue.is_connected(), stated == address);
             (stated == address || member.record.address == address).then(|| (rank, proof.clone()))
         });

@@ -43,6 +43,7 @@ use std::{
 use bytes::Bytes;
 use kotoba_base::{InsertAll as _, level::FeatureLevel, limits::TUNNELS_MAX};
 use kotoba_db_cluster_proto::v1;
+use kotoba_runtime::{MutexExt as _, RwLockExt as _};
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, mpsc, watch},
@@ -251,7 +252,7 @@ impl Peers {
     /// Updates the members, and must be called whenever the meta state changes. Streams to unchanged members stay open, and the others are
     /// closed. From then on, nodes below the cluster's feature level are refused.
     pub(crate) fn set_members_of(&self, state: &MetaState, level: FeatureLevel) {
-        self.0.members.write().expect("no holder of this lock panics").level = level;
+        self.0.members.write_locked().level = level;
         let record = |(peer, member): (PeerId, &kotoba_placement::Member)| PeerRecord {
             peer,
             node_id: member.node.clone(),
@@ -267,7 +268,7 @@ impl Peers {
 
     /// Sets the active members, skipping this node, and the data directories of former members.
     fn set_members(&self, records: impl IntoIterator<Item = PeerRecord>, gone: BTreeMap<PeerId, Gone>) {
-        let mut members = self.0.members.write().expect("no holder of this lock panics");
+        let mut members = self.0.members.write_locked();
         if members.closed {
             return;
         }
@@ -280,7 +281,7 @@ impl Peers {
             };
             members.by_peer.insert(member.record.peer, member);
         }
-        let bolt = |member: &Member| member.bolt.lock().expect("no holder of this lock panics").clone();
+        let bolt = |member: &Member| member.bolt.locked().clone();
         members.former_bolt.extend(before.iter().map(|(peer, member)| (*peer, bolt(member))));
         drop(members);
         // Close the remaining streams outside the lock, because that completes their forwards.
@@ -336,22 +337,22 @@ impl Peers {
 
     /// Queues this node's health report for every peer.
     pub(crate) fn send_report(&self, report: &Report) {
-        let capacity = *self.0.capacity.lock().expect("no holder of this lock panics");
+        let capacity = *self.0.capacity.locked();
         let report =
             Bytes::from(postcard::to_allocvec(&(report, capacity)).expect("plain data always encodes"));
-        for member in self.0.members.read().expect("no holder of this lock panics").by_peer.values() {
+        for member in self.0.members.read_locked().by_peer.values() {
             member.queue.push_report(report.clone());
         }
     }
 
     /// Sets the disk capacity for later health reports.
     pub(crate) fn report_capacity(&self, capacity: Capacity) {
-        *self.0.capacity.lock().expect("no holder of this lock panics") = Some(capacity);
+        *self.0.capacity.locked() = Some(capacity);
     }
 
     /// The disk capacities that the connected peers have reported.
     pub(crate) fn capacities(&self) -> BTreeMap<PeerId, Capacity> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
+        let members = self.0.members.read_locked();
         members.by_peer.iter().filter_map(|(peer, member)| Some((*peer, member.queue.capacity()?))).collect()
     }
 
@@ -373,12 +374,12 @@ impl Peers {
 
     /// Whether [`Peers::close`] was called.
     pub(crate) fn is_closed(&self) -> bool {
-        self.0.members.read().expect("no holder of this lock panics").closed
+        self.0.members.read_locked().closed
     }
 
     /// The connected peers, in ascending order.
     pub fn connected(&self) -> Vec<PeerId> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
+        let members = self.0.members.read_locked();
         let connected = members.by_peer.iter().filter(|(_, member)| member.queue.is_connected());
         connected.map(|(&peer, _)| peer).collect()
     }
@@ -405,7 +406,7 @@ impl Peers {
 
     /// Closes all streams permanently. Must precede a graceful server shutdown, which waits for calls in progress, including streams.
     pub fn close(&self) {
-        let mut members = self.0.members.write().expect("no holder of this lock panics");
+        let mut members = self.0.members.write_locked();
         members.closed = true;
         let gone = std::mem::take(&mut members.by_peer);
         drop(members);
@@ -448,7 +449,7 @@ impl Peers {
     }
 
     fn member_of(&self, peer: PeerId) -> Option<Arc<Member>> {
-        self.0.members.read().expect("no holder of this lock panics").by_peer.get(&peer).map(Arc::clone)
+        self.0.members.read_locked().by_peer.get(&peer).map(Arc::clone)
     }
 
     fn address_of(&self, peer: PeerId) -> Option<String> {
@@ -457,7 +458,7 @@ impl Peers {
 
     /// The tunnel to the member at an address, if it has one.
     fn tunnel_at(&self, address: &str) -> Option<Arc<dyn Tunnel>> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
+        let members = self.0.members.read_locked();
         let peer = members.by_peer.values().find(|member| member.record.address == address)?.record.peer;
         drop(members);
         self.tunnel_to(peer)
@@ -465,7 +466,7 @@ impl Peers {
 
     /// The member that matches a hello's name, id and directory, without authentication.
     fn identify(&self, hello: &v1::Hello) -> Result<PeerRecord, HelloRefusal> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
+        let members = self.0.members.read_locked();
         let record =
             hello::recognise(hello, self.0.config.cluster_id, members.level, |peer| members.known(peer));
         record.cloned().inspect_err(|_| count(&self.0.counters.refusals, 1))
@@ -473,7 +474,7 @@ impl Peers {
 
     /// Identifies and authenticates the member behind a stream's hello.
     fn recognise(&self, hello: &v1::Hello) -> Result<Arc<Member>, HelloRefusal> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
+        let members = self.0.members.read_locked();
         let recognised =
             hello::recognise(hello, self.0.config.cluster_id, members.level, |peer| members.known(peer));
         match recognised.and_then(|record| self.check_proof(record, hello).map(|()| record)) {
@@ -481,9 +482,9 @@ impl Peers {
                 let member = &members.by_peer[&record.peer];
                 member.has_election_delay.store(hello.has_election_delay, Ordering::Relaxed);
                 member.level.store(hello.feature_level, Ordering::Relaxed);
-                member.bolt.lock().expect("no holder of this lock panics").clone_from(&hello.bolt_address);
+                member.bolt.locked().clone_from(&hello.bolt_address);
                 let proof = self.0.config.hello.answering(hello).proof;
-                *member.proof.lock().expect("no holder of this lock panics") = (hello.address.clone(), proof);
+                *member.proof.locked() = (hello.address.clone(), proof);
                 Ok(Arc::clone(member))
             }
             Err(refusal) => {
@@ -513,8 +514,7 @@ impl Peers {
 
     /// This node's proof for a member. It is empty until they have had a stream.
     fn proof_for_member(&self, peer: PeerId) -> Bytes {
-        let proof =
-            |member: Arc<Member>| member.proof.lock().expect("no holder of this lock panics").1.clone();
+        let proof = |member: Arc<Member>| member.proof.locked().1.clone();
         self.member_of(peer).map(proof).unwrap_or_default()
     }
 
@@ -530,7 +530,7 @@ impl Peers {
     /// Authenticates a member that has dialled this node. A refusal is returned to the caller and logged.
     fn admit(&self, hello: &v1::Hello) -> Result<Arc<Member>, HelloRefusal> {
         self.recognise(hello).inspect_err(|refusal| {
-            let mut refusals = self.0.refusals.lock().expect("no holder of this lock panics");
+            let mut refusals = self.0.refusals.locked();
             if refusals.should_log(refusal, Instant::now()) {
                 let error = ClusterError::from(refusal.clone());
                 tracing::warn!("a node that dialled is refused: {}", error.report());
@@ -545,12 +545,11 @@ impl Peers {
     /// # Errors
     /// If the sender's data directory was replaced or removed, which it has to learn. Any other caller is accepted.
     fn on_handshake(&self, hello: &v1::Hello) -> Result<(), HelloRefusal> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
+        let members = self.0.members.read_locked();
         match hello::recognise(hello, self.0.config.cluster_id, members.level, |peer| members.known(peer)) {
             Ok(record) if record.address != hello.address && hello.address.len() <= ADDRESS_BYTES_MAX => {
                 let reported_address = &members.by_peer[&record.peer].reported_address;
-                *reported_address.lock().expect("no holder of this lock panics") =
-                    Some(hello.address.clone());
+                *reported_address.locked() = Some(hello.address.clone());
                 Ok(())
             }
             Err(refusal) if GoneReason::of_code(refusal.code).is_some() => Err(refusal),
@@ -560,10 +559,9 @@ impl Peers {
 
     /// Other addresses to try for a member: the one that it reported, and the configured ones that belong to no member.
     fn other_addresses(&self, peer: PeerId) -> Vec<String> {
-        let members = self.0.members.read().expect("no holder of this lock panics");
-        let reported_address = members.by_peer.get(&peer).and_then(|member| {
-            member.reported_address.lock().expect("no holder of this lock panics").clone()
-        });
+        let members = self.0.members.read_locked();
+        let reported_address =
+            members.by_peer.get(&peer).and_then(|member| member.reported_address.locked().clone());
         let taken = |address: &str| members.by_peer.values().any(|member| member.record.address == address);
         let listed = self.0.config.listed.iter().filter(|address| !taken(address)).cloned();
         reported_address.into_iter().chain(listed).collect()
@@ -614,9 +612,9 @@ impl Peers {
         let address = if peer == self.0.config.own {
             self.0.config.hello.current().bolt_address
         } else {
-            let members = self.0.members.read().expect("no holder of this lock panics");
+            let members = self.0.members.read_locked();
             match members.by_peer.get(&peer) {
-                Some(member) => member.bolt.lock().expect("no holder of this lock panics").clone(),
+                Some(member) => member.bolt.locked().clone(),
                 None => members.former_bolt.get(&peer)?.clone(),
             }
         };

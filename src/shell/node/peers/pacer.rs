@@ -2,6 +2,7 @@
 
 use std::{sync::Mutex, time::Duration};
 
+use kotoba_runtime::MutexExt as _;
 use tokio::time::{Instant, sleep};
 
 /// Admits bytes at a fixed rate, first come, first served.
@@ -33,7 +34,7 @@ impl Pacer {
         }
         let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.bytes_per_second);
         let takes = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-        let mut free = self.free.lock().expect("no holder of this lock panics");
+        let mut free = self.free.locked();
         let leaves = free.map_or(now, |free| free.max(now));
         *free = Some(leaves + takes);
         leaves - now

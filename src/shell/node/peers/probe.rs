@@ -8,6 +8,7 @@ use std::{
 use kotoba_db_cluster_proto::v1::{Hello, peer_service_client::PeerServiceClient};
 use kotoba_placement::health::Probe;
 use kotoba_rpc::net::credentials::Signed;
+use kotoba_runtime::MutexExt as _;
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
@@ -37,7 +38,7 @@ impl Prober {
             while requested.recv().await.is_some() {
                 let Ok(mut client) = connect(&peers, &address, None).await else { continue };
                 while let Some(took) = call(&peers, &address, &mut client).await {
-                    *result.lock().expect("no holder of this lock panics") = Some(took);
+                    *result.locked() = Some(took);
                     // That answer also serves a request made meanwhile.
                     let _ = requested.try_recv();
                     let Ok(Some(())) = timeout(IDLE_MAX, requested.recv()).await else { break };
@@ -55,7 +56,7 @@ impl Prober {
 
     /// The result of [`Self::send`] since the last call.
     pub(crate) fn take_outcome(&mut self) -> Probe {
-        let round_trip = self.round_trip.lock().expect("no holder of this lock panics").take();
+        let round_trip = self.round_trip.locked().take();
         if std::mem::take(&mut self.is_waiting) {
             round_trip.map_or(Probe::Unanswered, Probe::Answered)
         } else {

@@ -20,6 +20,7 @@ use kotoba_consensus::raft::BootEpoch;
 use kotoba_db_cluster_proto::v1;
 use kotoba_placement::health::LinkSample;
 use kotoba_rpc::wire::MESSAGE_BYTES_MAX;
+use kotoba_runtime::MutexExt as _;
 use tokio_stream::Stream;
 
 use super::{
@@ -328,7 +329,7 @@ impl PeerQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        self.state.locked()
     }
 }
 

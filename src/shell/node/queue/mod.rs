@@ -33,7 +33,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::convert,
 };
-use kotoba_runtime::{fs, random, sleep_until, tasks};
+use kotoba_runtime::{MutexExt as _, fs, random, sleep_until, tasks};
 use kotoba_storage::wal::{
     GatherError, LogId, LogIndex, LogReader, OsDisk, WalEvent, WalHandle, WalHooks, WalOptions, WalRequest,
     WalWriter, WriteError,
@@ -119,7 +119,7 @@ impl Queue {
         let (requests, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);
         let counts = Arc::<Counts>::default();
         // The queue must not look empty until the worker has read the log.
-        *counts.fault.lock().expect("no holder of this lock panics") = Some("it is being read".to_owned());
+        *counts.fault.locked() = Some("it is being read".to_owned());
         let worker = QueueWorker {
             ledger: Ledger::new(settings.pace),
             log: None,
@@ -144,13 +144,13 @@ impl Queue {
 
     /// How long the oldest write has waited.
     pub fn oldest(&self) -> Duration {
-        let oldest = *self.counts.oldest.lock().expect("no holder of this lock panics");
+        let oldest = *self.counts.oldest.locked();
         oldest.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Why the queue accepts and delivers nothing, if so.
     pub fn fault(&self) -> Option<String> {
-        self.counts.fault.lock().expect("no holder of this lock panics").clone()
+        self.counts.fault.locked().clone()
     }
 
     /// Enqueues a write, and responds when it is durable locally. Writes are enqueued in call order, whenever their futures are polled.
@@ -421,7 +421,7 @@ impl QueueWorker {
         let (waiting, refused) = self.ledger.counts();
         self.counts.waiting.store(waiting, Relaxed);
         self.counts.refused.store(refused, Relaxed);
-        *self.counts.oldest.lock().expect("no holder of this lock panics") = self.ledger.oldest();
+        *self.counts.oldest.locked() = self.ledger.oldest();
     }
 
     /// Submits the new records to the log.
@@ -559,7 +559,7 @@ impl QueueWorker {
     }
 
     fn publish_fault(&self, fault: Option<&ClusterError>) {
-        *self.counts.fault.lock().expect("no holder of this lock panics") = fault.map(ToString::to_string);
+        *self.counts.fault.locked() = fault.map(ToString::to_string);
     }
 
     /// Opens the log, or creates it.

@@ -23,7 +23,7 @@ use kotoba_rpc::{
     types::Staleness,
     wire::errors,
 };
-use kotoba_runtime::left;
+use kotoba_runtime::{MutexExt as _, left};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, sleep, timeout},
@@ -271,6 +271,6 @@ impl Barriers {
     }
 
     fn requests(&self) -> MutexGuard<'_, BTreeMap<PeerId, PeerRequests>> {
-        self.requests.lock().expect("no holder of this lock panics")
+        self.requests.locked()
     }
 }

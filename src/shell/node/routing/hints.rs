@@ -12,6 +12,7 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, PeerId};
 use kotoba_placement::{MetaState, PartitionId, PeerIdExt as _, health::Sickness};
 use kotoba_rpc::error::ClusterError;
+use kotoba_runtime::MutexExt as _;
 
 use crate::handle::{GroupHint, NodeHandle, Shared};
 
@@ -238,6 +239,6 @@ impl Routing {
     }
 
     fn learnt(&self) -> std::sync::MutexGuard<'_, BTreeMap<GroupId, PeerId>> {
-        self.learnt.lock().expect("no holder of this lock panics")
+        self.learnt.locked()
     }
 }

@@ -11,6 +11,7 @@ use std::{
 use kotoba_base::limits::LOCATIONS_MAX;
 use kotoba_graph::Cid;
 use kotoba_placement::PartitionId;
+use kotoba_runtime::MutexExt as _;
 
 /// The partitions of entities and versions.
 pub(crate) type Locations = FifoCache<PartitionId>;
@@ -53,7 +54,7 @@ impl<T: Copy> FifoCache<T> {
     }
 
     fn known(&self) -> std::sync::MutexGuard<'_, Known<T>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.locked()
     }
 }
 

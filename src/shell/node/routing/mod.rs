@@ -31,7 +31,7 @@ use kotoba_rpc::{
     net::{self, channels::Channels},
     wire::errors,
 };
-use kotoba_runtime::tasks::JoinSet;
+use kotoba_runtime::{MutexExt as _, tasks::JoinSet};
 use locations::{Locations, Targets};
 use tokio::time::timeout;
 
@@ -104,7 +104,7 @@ impl Router {
             self.deadline,
         );
         let router = Arc::new(Self { all: Arc::clone(&self.all), ..router });
-        let mut all = self.all.lock().expect("no holder of this lock panics");
+        let mut all = self.all.locked();
         all.retain(|_, router| router.strong_count() > 0);
         all.insert(id, Arc::downgrade(&router));
         Some(router)
@@ -113,7 +113,7 @@ impl Router {
     /// The router of the layout that has replaced this one.
     pub(crate) fn successor(&self) -> Option<Arc<Self>> {
         let id = self.handle.successor()?;
-        self.all.lock().expect("no holder of this lock panics").get(&id)?.upgrade()
+        self.all.locked().get(&id)?.upgrade()
     }
 
     /// The partition where a client expects an entity. After a repartitioning that may be one of any layout, so it is ignored.

@@ -11,6 +11,7 @@ use kotoba_base::limits::{VERIFY_VIEW_LIFETIME, VIEWS_MAX};
 use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_graph::{VerifyId, digest};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::MutexExt as _;
 use kotoba_store::graph_store::{ReadView, StoreError};
 use tokio::time::Instant;
 
@@ -58,7 +59,7 @@ impl<V> Default for KeptViews<V> {
 impl<V> KeptViews<V> {
     /// Keeps the state of a group at `index`.
     pub(crate) fn keep(&self, group: GroupId, index: Index, view: V) {
-        let mut kept = self.0.lock().expect("no holder of this lock panics");
+        let mut kept = self.0.locked();
         let now = Instant::now();
         kept.retain(|kept| now.duration_since(kept.since) < VERIFY_VIEW_LIFETIME);
         if kept.len() >= VIEWS_MAX {
@@ -70,14 +71,14 @@ impl<V> KeptViews<V> {
     /// Drops expired views, even while no verification runs.
     pub(crate) fn expire(&self) {
         let now = Instant::now();
-        let mut kept = self.0.lock().expect("no holder of this lock panics");
+        let mut kept = self.0.locked();
         kept.retain(|kept| now.duration_since(kept.since) < VERIFY_VIEW_LIFETIME);
     }
 }
 
 impl<V: ReadView + Send + Sync + 'static> VerifyViews for KeptViews<V> {
     fn view(&self, group: GroupId, index: Index) -> Option<Arc<dyn VerifyView>> {
-        let kept = self.0.lock().expect("no holder of this lock panics");
+        let kept = self.0.locked();
         let found = kept.iter().find(|kept| kept.group == group && kept.index == index)?;
         Some(Arc::clone(&found.view) as Arc<dyn VerifyView>)
     }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Mutex, time::Duration};
 
+use kotoba_runtime::MutexExt as _;
 use tokio::time::Instant;
 
 use super::accounts::{Account, Accounts};
@@ -36,7 +37,7 @@ impl RefusalLog {
     }
 
     fn is_due(&self, refusal: Refusal, user: &str) -> bool {
-        let mut logged = self.0.lock().expect("no holder of this lock panics");
+        let mut logged = self.0.locked();
         logged.retain(|_, at| at.elapsed() < QUIET);
         let count = logged.len();
         logged.entry((refusal, user.to_owned())).or_insert_with(Instant::now);

@@ -5,6 +5,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use kotoba_runtime::MutexExt as _;
+
 use super::passwords::account_id;
 
 /// The authentication of one connection or call. Clones share it. By default it is anonymous.
@@ -68,7 +70,7 @@ impl Login {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.locked()
     }
 }
 

@@ -32,6 +32,7 @@ use kotoba_rpc::{
     net::credentials::Credentials,
     types::Role,
 };
+use kotoba_runtime::MutexExt as _;
 use tokio::sync::watch;
 
 pub use self::{
@@ -101,7 +102,7 @@ impl Users {
 
     pub fn accounts(&self) -> Result<Arc<Accounts>, ClusterError> {
         let registers = self.cluster.registers();
-        let mut decoded = self.decoded.lock().expect("no holder of this lock panics");
+        let mut decoded = self.decoded.locked();
         if decoded.0 < registers.version() {
             *decoded = (registers.version(), Arc::new(Accounts::decode(registers.get(Register::Users))?));
             self.hasher.retain(&decoded.1);

@@ -15,7 +15,7 @@ use argon2::{
 use data_encoding::BASE64_NOPAD;
 use kotoba_base::{InsertAll as _, limits::PASSWORD_BYTES_MAX};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_runtime::{random, tasks};
+use kotoba_runtime::{MutexExt as _, random, tasks};
 use tokio::sync::Semaphore;
 
 use super::accounts::{Account, Accounts, refused};
@@ -118,7 +118,7 @@ impl Hasher {
     }
 
     fn verified(&self) -> MutexGuard<'_, BTreeMap<String, blake3::Hash>> {
-        self.verified.lock().expect("no holder of this lock panics")
+        self.verified.locked()
     }
 }
 

@@ -13,7 +13,7 @@ use kotoba_db_cluster_proto::v1::ClientResponse;
 use kotoba_graph::GraphOperation;
 use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_runtime::random;
+use kotoba_runtime::{MutexExt as _, random};
 use tokio::sync::Notify;
 
 use super::prepare::{Session, Write};
@@ -90,7 +90,7 @@ impl NodeSession {
     }
 
     fn ids(&self) -> MutexGuard<'_, Ids> {
-        self.ids.lock().expect("no holder of this lock panics")
+        self.ids.locked()
     }
 }
 

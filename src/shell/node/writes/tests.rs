@@ -26,6 +26,7 @@ use kotoba_rpc::{
     net::channels::Channels,
     types::{Version, config::NetworkTuning},
 };
+use kotoba_runtime::MutexExt as _;
 use tokio::sync::mpsc;
 
 use super::Pipeline;
@@ -203,7 +204,7 @@ fn router(
             match command {
                 Command::Propose { group, entry, responder } => {
                     let before = {
-                        let mut seen = seen.lock().expect("no holder of this lock panics");
+                        let mut seen = seen.locked();
                         seen.push((group, entry));
                         seen.len() - 1
                     };
@@ -290,7 +291,7 @@ async fn an_attempt_that_fails_is_made_again_with_the_same_bytes() {
     let response = router.execute(create(5), "").await;
     assert!(response.success, "{response:?}");
     assert_eq!((response.request_id, response.log_index), (5, 7));
-    let proposals = proposals.lock().expect("no holder of this lock panics");
+    let proposals = proposals.locked();
     assert_eq!(proposals.len(), 4);
     assert!(proposals.iter().all(|proposal| *proposal == proposals[0]));
 }
@@ -337,7 +338,7 @@ async fn edges_carry_the_generation_of_their_target_and_lookups_are_batched() {
     while pipeline.in_flight() > 0 {
         pipeline.next().await;
     }
-    let proposals = proposals.lock().expect("no holder of this lock panics");
+    let proposals = proposals.locked();
     assert_eq!(proposals.len() as u64, EDGES);
     for (_, entry) in proposals.iter() {
         let Ok(GraphCommand::Execute(execute)) = GraphCommand::decode(entry) else {
@@ -370,7 +371,7 @@ async fn requests_that_cannot_be_carried_out_are_refused_before_they_are_propose
         let response = router.execute(request.clone(), "").await;
         assert_eq!((response.success, code(&response)), (false, Some(expected)), "{request:?}");
     }
-    assert_eq!(proposals.lock().expect("no holder of this lock panics").len(), 0);
+    assert_eq!(proposals.locked().len(), 0);
 }
 
 #[tokio::test]
@@ -380,7 +381,7 @@ async fn an_edge_is_not_found_only_after_every_partition_said_so() {
         request(1, operation::Kind::DeleteEdge(v1::DeleteEdge { cid: Cid::of(b"edge").to_string() }));
     let response = router.execute(delete, "").await;
     assert_eq!(code(&response), Some(ErrorCode::NotFound));
-    assert_eq!(proposals.lock().expect("no holder of this lock panics").len(), 0);
+    assert_eq!(proposals.locked().len(), 0);
 }
 
 /// Takes a group's replica of this node out of service.
@@ -409,7 +410,7 @@ async fn requests_fail_at_once_if_the_only_replica_is_out_of_service() {
     let round = router.barriers.confirm(GroupId(1), hour);
     let round = tokio::time::timeout(at_once, round).await.expect("an answer").expect_err("nobody leads");
     assert_eq!(round.code(), ErrorCode::DataDirDamaged);
-    assert_eq!(proposals.lock().expect("no holder of this lock panics").len(), 0);
+    assert_eq!(proposals.locked().len(), 0);
 }
 
 #[test]
@@ -469,7 +470,7 @@ async fn a_clients_timestamp_raises_no_clock_beyond_the_oracle() {
     for (id, after) in (1..).zip([4, 9, u64::MAX]) {
         assert!(router.execute(ClientRequest { after, ..create(id) }, "").await.success);
     }
-    let proposals = proposals.lock().expect("no holder of this lock panics");
+    let proposals = proposals.locked();
     assert_eq!(
         proposals.iter().map(|(_, entry)| &entry[1..3]).collect::<Vec<_>>(),
         [[4, 5], [4, 15], [4, 25]]
@@ -481,5 +482,5 @@ async fn a_clients_timestamp_is_not_dropped_by_a_node_unaware_of_transactions() 
     let (router, proposals) = router(Duration::from_millis(200), Arc::default(), |_| applied());
     let early = router.execute(ClientRequest { after: 5, ..create(1) }, "").await;
     assert_eq!(code(&early), Some(ErrorCode::Unavailable));
-    assert!(proposals.lock().expect("no holder of this lock panics").is_empty());
+    assert!(proposals.locked().is_empty());
 }

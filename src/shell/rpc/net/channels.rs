@@ -15,6 +15,7 @@ use kotoba_db_cluster_proto::v1::{
 };
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_placement::database::{DatabaseId, LayoutId};
+use kotoba_runtime::MutexExt as _;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -175,6 +176,6 @@ impl Channels {
     }
 
     fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.pool.lock().expect("no holder of this lock panics")
+        self.pool.locked()
     }
 }

@@ -12,6 +12,7 @@ use std::{
     task::{Context, Waker},
 };
 
+use kotoba_runtime::MutexExt as _;
 use tantivy::{
     FutureResult, Index, ReloadPolicy, SegmentMeta, SegmentReader, Term,
     directory::MmapDirectory,
@@ -208,7 +209,7 @@ impl Claim {
     }
 
     fn all() -> MutexGuard<'static, BTreeSet<PathBuf>> {
-        CLAIMED.lock().expect("no holder of this lock panics")
+        CLAIMED.locked()
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
 use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::PeerId;
 use kotoba_placement::gossip::Health;
+use kotoba_runtime::MutexExt as _;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},
@@ -36,7 +37,7 @@ struct Report {
 
 impl FailureReports {
     fn open(&self) -> MutexGuard<'_, BTreeMap<PeerId, Report>> {
-        self.open.lock().expect("no holder of this lock panics")
+        self.open.locked()
     }
 }
 

@@ -15,6 +15,7 @@ use kotoba_rpc::{
     types::cluster::NodeId,
     wire::errors,
 };
+use kotoba_runtime::MutexExt as _;
 
 pub use kotoba_db_cluster_proto::v1 as wire;
 
@@ -111,7 +112,7 @@ impl ClusterNetwork {
     }
 
     fn addresses(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, String>> {
-        self.addresses.lock().expect("no holder of this lock panics")
+        self.addresses.locked()
     }
 }
 

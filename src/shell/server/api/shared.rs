@@ -18,6 +18,7 @@ use kotoba_rpc::{
     },
     wire::entities::{change_from_wire, receipt_from_wire},
 };
+use kotoba_runtime::{MutexExt as _, RwLockExt as _};
 use tokio::{
     sync::{broadcast, mpsc, oneshot},
     time::{Instant, MissedTickBehavior, interval, timeout},
@@ -75,12 +76,12 @@ impl Shared {
     }
 
     pub(super) fn run(&self, services: Services) {
-        *self.services.write().expect("no holder of this lock panics") = Some(services);
+        *self.services.write_locked() = Some(services);
     }
 
     pub(super) fn end(&self) {
-        *self.services.write().expect("no holder of this lock panics") = None;
-        *self.events.lock().expect("no holder of this lock panics") = None;
+        *self.services.write_locked() = None;
+        *self.events.locked() = None;
     }
 
     /// The running node's services.
@@ -88,7 +89,7 @@ impl Shared {
     /// # Errors
     /// If the node does not run.
     pub(super) fn services(&self) -> Result<Services, ClusterError> {
-        let services = self.services.read().expect("no holder of this lock panics").clone();
+        let services = self.services.read_locked().clone();
         services.ok_or_else(|| {
             let what = format!("node {} is not started, or was stopped", self.node_id);
             ClusterError::new(ErrorCode::NotRunning, what)
@@ -158,13 +159,13 @@ impl Shared {
     }
 
     pub(super) fn subscribe(&self) -> broadcast::Receiver<ClusterEvent> {
-        let events = self.events.lock().expect("no holder of this lock panics");
+        let events = self.events.locked();
         // After the node has stopped, return a closed subscription.
         events.as_ref().map_or_else(|| broadcast::channel(1).1, broadcast::Sender::subscribe)
     }
 
     pub(super) fn publish(&self, event: ClusterEvent) {
-        if let Some(events) = &*self.events.lock().expect("no holder of this lock panics") {
+        if let Some(events) = &*self.events.locked() {
             // There may be no subscribers.
             let _ = events.send(event);
         }
@@ -181,7 +182,7 @@ impl Shared {
     }
 
     pub(super) fn members(&self) -> MutexGuard<'_, Members> {
-        self.members.lock().expect("no holder of this lock panics")
+        self.members.locked()
     }
 
     /// The number of queued operations that are not delivered yet.

@@ -12,7 +12,7 @@ use std::{
 use kotoba_coordinator::supervision::activity::{Client, Protocol};
 use kotoba_query::{Map, outline};
 use kotoba_rpc::wire::json::to_json;
-use kotoba_runtime::clock;
+use kotoba_runtime::{MutexExt as _, clock};
 use serde::Serialize;
 use serde_json::Value as Json;
 
@@ -203,7 +203,7 @@ impl LineBuffer {
     }
 
     fn waiting(&self) -> MutexGuard<'_, (Vec<u8>, u64)> {
-        self.waiting.lock().expect("no holder of this lock panics")
+        self.waiting.locked()
     }
 }
 

@@ -32,6 +32,7 @@ use kotoba_rpc::{
     net,
     wire::errors,
 };
+use kotoba_runtime::RwLockExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::Services;
@@ -212,7 +213,7 @@ impl Services {
     /// The partitions of all databases that this node leads, by their global ids, in order.
     fn led_partitions(&self) -> Vec<GroupId> {
         let Ok(serving) = self.serving() else { return Vec::new() };
-        let hints = serving.router.handle.shared.hints.read().expect("no holder of this lock panics");
+        let hints = serving.router.handle.shared.hints.read_locked();
         let led_partitions = hints.iter().filter(|(_, hint)| hint.leads());
         led_partitions.map(|(&group, _)| group).filter(|group| !group.is_control()).collect()
     }

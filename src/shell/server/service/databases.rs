@@ -13,6 +13,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::database::{self, DatabaseRef},
 };
+use kotoba_runtime::MutexExt as _;
 use tonic::{Request, codegen::http, metadata::MetadataMap};
 
 use super::{Services, Serving};
@@ -118,6 +119,6 @@ impl Services {
     }
 
     pub(super) fn others(&self) -> MutexGuard<'_, BTreeMap<LayoutId, Arc<Serving>>> {
-        self.0.others.lock().expect("no holder of this lock panics")
+        self.0.others.locked()
     }
 }

@@ -14,6 +14,7 @@ use kotoba_consensus::raft::{GroupId, ReadMode};
 use kotoba_node::handle::{ReadUntil, status::GroupStatus};
 use kotoba_placement::{GroupIdExt as _, PartitionId, PeerIdExt as _, database::LayoutId, health::Sickness};
 use kotoba_rpc::error::ErrorCode;
+use kotoba_runtime::MutexExt as _;
 use tokio::time::{Instant, timeout};
 use tonic::service::RoutesBuilder;
 use tonic_health::{ServingStatus, server::HealthReporter};
@@ -65,7 +66,7 @@ impl Health {
     }
 
     pub(super) fn condition(&self) -> Condition {
-        self.condition.lock().expect("no holder of this lock panics").clone()
+        self.condition.locked().clone()
     }
 
     /// Keeps the condition up to date, for ever.
@@ -88,8 +89,7 @@ impl Health {
     /// Sets the condition. Watchers are notified only of changes.
     pub(crate) async fn set_condition(&self, condition: Condition) {
         let (is_ready, is_live) = (condition == Condition::Ready, condition != Condition::Stuck);
-        let before =
-            std::mem::replace(&mut *self.condition.lock().expect("no holder of this lock panics"), condition);
+        let before = std::mem::replace(&mut *self.condition.locked(), condition);
         if is_ready != (before == Condition::Ready) {
             self.report_readiness(is_ready).await;
         }

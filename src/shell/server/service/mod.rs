@@ -71,6 +71,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::errors::status as refused,
 };
+use kotoba_runtime::MutexExt as _;
 use tokio::{sync::Notify, time::Instant};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
@@ -183,7 +184,7 @@ impl Services {
 
     /// Sets the readable reasons why the node has no cluster yet.
     pub(crate) fn wait_for(&self, what: Vec<String>) {
-        *self.0.waiting_for.lock().expect("no holder of this lock panics") = what;
+        *self.0.waiting_for.locked() = what;
     }
 
     /// Begins to serve.
@@ -226,7 +227,7 @@ impl Services {
     }
 
     pub(crate) fn waiting_for(&self) -> Vec<String> {
-        self.0.waiting_for.lock().expect("no holder of this lock panics").clone()
+        self.0.waiting_for.locked().clone()
     }
 
     pub(crate) fn node_id(&self) -> &NodeId {

@@ -18,6 +18,7 @@ use kotoba_rpc::{
     net,
     wire::errors,
 };
+use kotoba_runtime::{MutexExt as _, RwLockExt as _};
 use tokio::time::sleep;
 use tonic::Request;
 
@@ -64,7 +65,7 @@ impl ReplicaRepair {
                 tracing::warn!(replicas = refused.len(), "damaged replicas are not replaced yet: {why}");
             }
             logged = first;
-            *self.services.0.repair_blockers.lock().expect("no holder of this lock panics") = refused;
+            *self.services.0.repair_blockers.locked() = refused;
         }
     }
 
@@ -74,7 +75,7 @@ impl ReplicaRepair {
         let Ok(serving) = self.services.serving() else { return Vec::new() };
         let handle = &serving.router.handle;
         let meta = handle.meta();
-        let hints = handle.shared.hints.read().expect("no holder of this lock panics");
+        let hints = handle.shared.hints.read_locked();
         let is_damaged = |group: GroupId| {
             hints.get(&group).is_some_and(|hint| hint.fault().is_some_and(|fault| fault.is_damage()))
         };
@@ -169,6 +170,6 @@ impl ReplicaRepair {
 impl Services {
     /// Why a damaged replica here is not replaced yet.
     pub(super) fn repair_blocker(&self, group: GroupId) -> Option<String> {
-        self.0.repair_blockers.lock().expect("no holder of this lock panics").get(&group).cloned()
+        self.0.repair_blockers.locked().get(&group).cloned()
     }
 }

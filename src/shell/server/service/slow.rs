@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
 use kotoba_base::limits::SLOW_STATEMENTS_MAX;
 use kotoba_node::handle::calls::{Call, Ending};
-use kotoba_runtime::clock;
+use kotoba_runtime::{MutexExt as _, clock};
 
 #[derive(Clone, Debug)]
 pub(super) struct SlowStatement {
@@ -24,13 +24,13 @@ impl SlowStatements {
     pub(super) fn note(&self, outline: &str, call: Call, took: Duration, ending: Ending) {
         let statement =
             SlowStatement { ended: clock::time_of_day(), took, call, ending, outline: outline.to_owned() };
-        let mut kept = self.0.lock().expect("no holder of this lock panics");
+        let mut kept = self.0.locked();
         kept.push_front(statement);
         kept.truncate(SLOW_STATEMENTS_MAX);
     }
 
     /// The latest first.
     pub(super) fn latest(&self) -> Vec<SlowStatement> {
-        self.0.lock().expect("no holder of this lock panics").iter().cloned().collect()
+        self.0.locked().iter().cloned().collect()
     }
 }

@@ -14,7 +14,7 @@ use std::{
 
 use futures_util::{Stream, stream};
 use kotoba_base::limits::{CONNECTIONS_MAX, NEWCOMERS_MAX};
-use kotoba_runtime::fs;
+use kotoba_runtime::{MutexExt as _, fs};
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -166,7 +166,7 @@ impl Admission {
             )
         });
         let (evict, evicted) = oneshot::channel();
-        let mut pending = self.0.pending.lock().expect("no holder of this lock panics");
+        let mut pending = self.0.pending.locked();
         // Dropping a sender does not evict its connection.
         pending.retain(|other| other.is_pending() && !other.evict.is_closed());
         if pending.len() >= self.0.pending_max {
@@ -179,7 +179,7 @@ impl Admission {
 
     /// Logs a warning, at most once per `WARN_INTERVAL`.
     fn warn_throttled(&self, what: impl FnOnce() -> String) {
-        let mut last_warning = self.0.last_warning.lock().expect("no holder of this lock panics");
+        let mut last_warning = self.0.last_warning.locked();
         if last_warning.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
             *last_warning = Some(Instant::now());
             tracing::warn!("{}", what());

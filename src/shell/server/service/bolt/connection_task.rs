@@ -26,7 +26,7 @@ use kotoba_isolation::{
 use kotoba_node::users::Login;
 use kotoba_query::Error;
 use kotoba_rpc::net::Socket;
-use kotoba_runtime::{scheduler::Runner, tasks::JoinSet};
+use kotoba_runtime::{MutexExt as _, scheduler::Runner, tasks::JoinSet};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -131,7 +131,7 @@ enum Owner {
 
 impl HandoffSlot {
     fn replace(&self, owner: Option<Owner>) -> Option<Owner> {
-        replace(&mut self.0.lock().expect("no holder of this lock panics"), owner)
+        replace(&mut self.0.locked(), owner)
     }
 
     fn hand_over(&self) {
