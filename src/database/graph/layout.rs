@@ -6,7 +6,6 @@
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
-use kotoba_placement::GroupIdExt as _;
 use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
 
 use crate::{
@@ -59,7 +58,7 @@ pub(super) fn with_keys(view: &dyn ReadView, group: GroupId) -> Result<Option<By
 /// If the store fails or a row is damaged.
 #[cfg(feature = "node")]
 pub fn has_legacy_layout(view: &dyn ReadView, group: GroupId) -> Result<bool, StoreError> {
-    let is_graph = !group.is_control() && rows::applied(&view, group)?.is_some();
+    let is_graph = !kotoba_placement::GroupIdExt::is_control(group) && rows::applied(&view, group)?.is_some();
     Ok(is_graph && State::of(view, group)? == State::Rows)
 }
 

@@ -13,7 +13,6 @@ use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{MetaState, PartitionMap};
-use crate::GroupIdExt as _;
 use kotoba_consensus::raft::PeerId;
 
 /// With fewer partitions the ring's placement is kept: each partition is too large a share to balance with.
@@ -108,7 +107,7 @@ pub fn preferred_leaders(
     let first = map.groups.iter().filter_map(|group| Some((group.group, *candidates_of(group).first()?)));
     let mut leaders: BTreeMap<_, _> = first.insert_all();
     let (controls, partitions): (Vec<_>, Vec<_>) =
-        map.database_groups().iter().partition(|group| group.group.is_control());
+        map.database_groups().iter().partition(|group| crate::GroupIdExt::is_control(group.group));
     let (groups, candidates): (Vec<_>, Vec<_>) =
         partitions.iter().map(|group| (group.group, candidates_of(group))).unzip();
     balance_leaders(&groups, &candidates, &mut leaders);
