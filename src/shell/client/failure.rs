@@ -234,11 +234,15 @@ mod tests {
 
     #[test]
     fn a_nodes_own_code_wins_over_the_status() {
-        let mut status = Status::unavailable("no such node, p3; next: check");
-        status.metadata_mut().insert(CODE_KEY, "KDB-0009".parse().unwrap());
-        let error = from_status(&status, "h:1");
-        assert_eq!(error, ClusterError::NotFound("no such node, p3".into()));
-        assert!(!is_retryable(&error));
+        // With the code's advice, and with advice of its own.
+        for what in ["no such node, p3", "no such node, p3; next: check"] {
+            let sent = ClusterError::NotFound(what.into());
+            let mut status = Status::unavailable(sent.to_string());
+            status.metadata_mut().insert(CODE_KEY, "KDB-0009".parse().unwrap());
+            let error = from_status(&status, "h:1");
+            assert_eq!(error, sent);
+            assert!(!is_retryable(&error));
+        }
         let error = from_status(&Status::unavailable("gone"), "h:1");
         assert_eq!(error, ClusterError::NetworkError("node h:1: gone".into()));
         assert!(is_retryable(&error));
