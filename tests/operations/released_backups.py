@@ -61,7 +61,7 @@ for count in 1, 3:
         fill(address, directory)
         for client in FIRST, SECOND, THIRD:
             refusal = run(client, address, "backup", directory / "refused", code=1)
-            assert "KDB-0030" in refusal and "the cluster's version" in refusal, refusal
+            assert "KDB-0030" in refusal and "a client that reads feature level" in refusal, refusal
             assert not (directory / "refused").exists(), client
     for server in FIRST, SECOND, THIRD:
         with cluster(server, count) as (address, directory):
