@@ -1,5 +1,5 @@
 # From the root of the repository: docker build -f deploy/Dockerfile -t kotoba-cluster:0.3.0 .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN CARGO_PROFILE_RELEASE_DEBUG=false cargo install --locked --features hnsw --path . --root /built

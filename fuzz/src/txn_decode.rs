@@ -152,7 +152,7 @@ fn read_requests(bytes: &[u8], situations: &mut Situations) {
     let second = postcard::take_from_bytes::<ReadRequest>(bytes).map_or(bytes, |(_, rest)| rest);
     let batch = [bytes, second, bytes];
     let requests = batch.map(|bytes| postcard::from_bytes::<ReadRequest>(bytes).ok());
-    let expected = requests.each_ref().map(|request| postcard::to_allocvec(request.as_ref()?).ok());
+    let expected = requests.each_ref().map(|request| postcard::to_vec(request.as_ref()?).ok());
     assert_eq!(heap::bounded(HEAP_BYTES_MAX, || recode_read_requests(&batch)), expected);
     if let Some(request) = &requests[0] {
         partition::SAMPLE.with(|partition| partition.check_read(request, situations));

@@ -129,7 +129,6 @@ impl CommandError {
 }
 
 /// Runs the program.
-#[must_use]
 pub fn main() -> ExitCode {
     exit_code(match Arguments::parse().command {
         Command::Suite(arguments) => suite::run(&arguments),
@@ -149,7 +148,6 @@ pub fn main() -> ExitCode {
 }
 
 /// Runs the program for a custom state machine. [`main`](crate::main) does the same for one without sessions.
-#[must_use]
 pub fn main_of<M: StateMachine + 'static>() -> ExitCode {
     program::be_about::<M>();
     own_main()

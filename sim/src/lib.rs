@@ -50,7 +50,6 @@ pub mod world;
 ///
 /// For a machine with its own sessions, entry format and snapshots, use [`cli::main_of`].
 #[cfg(not(madsim))]
-#[must_use]
 pub fn main<M: machine::Machine + 'static>() -> std::process::ExitCode {
     cli::main_of::<machine::ExactlyOnce<M>>()
 }
@@ -58,7 +57,6 @@ pub fn main<M: machine::Machine + 'static>() -> std::process::ExitCode {
 /// The same program for a workload's state machine in a [`Service`](kotoba_db_cluster::service::Service), with the sessions,
 /// forwarding and background applying that `Server` runs.
 #[cfg(not(madsim))]
-#[must_use]
 pub fn service_main<W: machine::Workload<Machine: kotoba_db_cluster::service::ServiceMachine> + 'static>()
 -> std::process::ExitCode {
     cli::service_main::<W>()

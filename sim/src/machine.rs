@@ -101,7 +101,7 @@ pub trait Machine: Clone + Debug + Default + Serialize + DeserializeOwned {
 
     /// A hash of the state. The default serialises the state; a large machine can maintain the hash incrementally instead.
     fn digest(&self) -> u64 {
-        let bytes = postcard::to_allocvec(self).expect("a machine serialises");
+        let bytes = postcard::to_vec(self).expect("a machine serialises");
         xxhash_rust::xxh3::xxh3_64(&bytes)
     }
 }

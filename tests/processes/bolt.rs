@@ -209,7 +209,11 @@ async fn with_a_certificate_only_tls_is_spoken() {
 
     let mut trusted = RootCertStore::empty();
     trusted.add(made.cert.der().clone()).unwrap();
-    let config = ClientConfig::builder().with_root_certificates(trusted).with_no_client_auth();
+    let config = ClientConfig::builder_with_provider(kotoba_rpc::net::tls::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(trusted)
+        .with_no_client_auth();
     let tls = ClientConnection::new(Arc::new(config), "node".try_into().unwrap()).unwrap();
     let (mut stream, mut version) = (StreamOwned::new(tls, TcpStream::connect(address).unwrap()), [0; 4]);
     stream.write_all(&GREETING.concat()).and_then(|()| stream.read_exact(&mut version)).unwrap();

@@ -212,7 +212,9 @@ async fn load_csv_downloads_from_allowed_hosts_only_also_after_a_redirect() {
     let identity = || {
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
-        let config = ServerConfig::builder()
+        let config = ServerConfig::builder_with_provider(kotoba_rpc::net::tls::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_no_client_auth()
             .with_single_cert(vec![made.cert.der().clone()], key);
         (Arc::new(config.unwrap()), made.cert.pem())

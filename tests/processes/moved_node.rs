@@ -30,8 +30,8 @@ async fn a_node_may_be_started_at_another_address() {
     for node in 0..3 {
         cluster.kill(node);
     }
-    for node in 0..3 {
-        cluster.nodes[node].address = free_address();
+    for node in &mut cluster.nodes {
+        node.address = free_address();
     }
     for node in 0..3 {
         cluster.launch(node);

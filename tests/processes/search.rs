@@ -80,7 +80,7 @@ async fn searches_equal_scans_and_find_each_acknowledged_write_while_leaders_die
     let writing = tokio::spawn(async move {
         let statement =
             format!("MATCH (n:Note) WHERE n.i % 11 = $version % 11 AND n.i > 0 AND n.i % 9 <> 2 {SET}");
-        for number in 1000.. {
+        for number in 1000..1_000_000 {
             // Its outcome may be unknown.
             drop(writer.cypher(&statement, &version(number)).await);
             tokio::time::sleep(Duration::from_millis(20)).await;

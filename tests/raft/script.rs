@@ -224,7 +224,7 @@ impl Script {
     fn clock(&self) -> Now {
         let nanos = self.millis * 1_000_000;
         let wall = WallInterval { earliest: nanos.saturating_sub(1_000_000), latest: nanos + 1_000_000 };
-        Now { monotonic: Instant(nanos), wall: Some(wall).filter(|_| self.wall) }
+        Now { monotonic: Instant(nanos), wall: self.wall.then_some(wall) }
     }
 
     fn cluster(&mut self, command: &Command<'_>) {

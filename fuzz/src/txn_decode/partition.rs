@@ -114,7 +114,7 @@ impl Partition {
     /// The response is readable, independent of the page size, and repeated when the read set is validated.
     pub(super) fn check_read(&self, request: &ReadRequest, situations: &mut Situations) {
         let response = self.read(request);
-        let bytes = postcard::to_allocvec(&(1_u64, &response)).expect("plain data always encodes");
+        let bytes = postcard::to_vec(&(1_u64, &response)).expect("plain data always encodes");
         // A conflict names an entity, and has no block.
         if !matches!(request.question, ReadOp::Conflicts(_) | ReadOp::Candidates(_)) {
             assert_eq!(decode_read_response(&bytes).expect("the response decodes").bytes, bytes);

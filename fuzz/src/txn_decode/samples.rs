@@ -125,11 +125,11 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
     for question in questions() {
         let request =
             ReadRequest { timestamp: Timestamp(9), admitted: Index(9), limit: 1, ..latest(question) };
-        add(Kind::ReadRequests, &postcard::to_allocvec(&request).expect("plain data always encodes"));
+        add(Kind::ReadRequests, &postcard::to_vec(&request).expect("plain data always encodes"));
     }
     for question in questions().into_iter().take(2) {
         let response = (1_u64, partition.read(&latest(question)));
-        add(Kind::ReadResponse, &postcard::to_allocvec(&response).expect("plain data always encodes"));
+        add(Kind::ReadResponse, &postcard::to_vec(&response).expect("plain data always encodes"));
     }
     // The types of errands are private, so these are their fields in postcard's format.
     let text = "WITH n WHERE n.x >= $x RETURN n.x AS x, count($v) ORDER BY x LIMIT 2";
@@ -147,6 +147,6 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
     add(Kind::Listings, &[1, 7, 1, b'u', 0, 0, 0, 1, 1, 7, 0, 0, 9, 1, 2, 3, 1, 1, 1, b'q', 2, 3, 64]);
     add(Kind::Terminations, &[1, 7, 1, b'u', 1]);
     let request = latest(validation(&questions()[2], Timestamp(1)));
-    add(Kind::ReadRequests, &postcard::to_allocvec(&request).expect("plain data always encodes"));
+    add(Kind::ReadRequests, &postcard::to_vec(&request).expect("plain data always encodes"));
     inputs
 }

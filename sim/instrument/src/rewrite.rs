@@ -167,7 +167,7 @@ impl Visit<'_> for Rewriter<'_> {
     }
 
     fn visit_item_impl(&mut self, item: &ItemImpl) {
-        let name = item.trait_.as_ref().map_or("", |(_, path, _)| self.text(path));
+        let name = item.trait_.as_ref().map_or("", |(path, _)| self.text(path));
         if !self.is_test(&item.attrs) && !name.ends_with("Display") && !name.ends_with("Debug") {
             visit::visit_item_impl(self, item);
         }
@@ -190,10 +190,10 @@ impl Visit<'_> for Rewriter<'_> {
     fn visit_type(&mut self, _: &syn::Type) {}
 
     fn visit_arm(&mut self, arm: &Arm) {
-        match &arm.guard {
-            Some((_, guard)) if self.is_planted(guard) => return,
-            Some((_, guard)) => self.condition(guard, "ntf"),
-            None => {}
+        match &arm.pat {
+            syn::Pat::Guard(guarded) if self.is_planted(&guarded.guard) => return,
+            syn::Pat::Guard(guarded) => self.condition(&guarded.guard, "ntf"),
+            _ => {}
         }
         self.visit_expr(&arm.body);
     }

@@ -24,7 +24,7 @@ impl host::StateMachine for EmbeddedRegisters {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        postcard::to_allocvec(&self.0).expect("registers serialise")
+        postcard::to_vec(&self.0).expect("registers serialise")
     }
 
     fn restore(&mut self, snapshot: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
@@ -45,7 +45,7 @@ impl Workload for EmbeddedRegisters {
         if Registers::is_read(operation) {
             return Call::Read(operation.clone());
         }
-        Call::Propose(postcard::to_allocvec(operation).expect("an operation serialises").into())
+        Call::Propose(postcard::to_vec(operation).expect("an operation serialises").into())
     }
 
     fn key(operation: &RegisterOperation) -> u64 {

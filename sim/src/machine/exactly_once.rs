@@ -66,7 +66,7 @@ impl<M: Machine> StateMachine for ExactlyOnce<M> {
     fn encode(request: Request, operation: &M::Operation) -> Bytes {
         let Request { client, serial, acked_below } = request;
         let command = Command { client, serial, acked_below, operation };
-        postcard::to_allocvec(&command).expect("an operation serialises").into()
+        postcard::to_vec(&command).expect("an operation serialises").into()
     }
 
     fn request_of(payload: &Bytes) -> Request {
@@ -108,7 +108,7 @@ impl<M: Machine> StateMachine for ExactlyOnce<M> {
     }
 
     fn snapshot(&self, _: Position) -> Bytes {
-        postcard::to_allocvec(self).expect("a machine serialises").into()
+        postcard::to_vec(self).expect("a machine serialises").into()
     }
 
     fn restore(_: GroupId, _: Position, snapshot: &Bytes) -> Result<Self, String> {

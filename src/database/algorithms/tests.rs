@@ -19,7 +19,7 @@ impl Executor for Threads {
 
     fn checkpoint(&self) -> Result<(), Cancelled> {
         std::thread::yield_now();
-        self.0.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).map(drop).map_err(|_| Cancelled)
+        self.0.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).map(drop).map_err(|_| Cancelled)
     }
 }
 

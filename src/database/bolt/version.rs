@@ -23,8 +23,7 @@ impl Version {
 
     /// The newest supported version in the client's first acceptable offer: offers are in order of preference.
     pub(super) fn negotiate(offers: [u8; OFFERS_BYTES]) -> Option<Self> {
-        offers.chunks_exact(4).find_map(|offer| {
-            let [_, range, newest, major] = *offer else { return None };
+        offers.as_chunks().0.iter().find_map(|&[_, range, newest, major]| {
             let (from, to) = match major {
                 4 => (Self::V4_4.minor, Self::V4_4.minor),
                 5 => (0, Self::NEWEST.minor),
@@ -73,8 +72,8 @@ mod tests {
         ];
         for (offers, expected) in cases {
             let mut bytes = [0; OFFERS_BYTES];
-            for (slot, offer) in bytes.chunks_exact_mut(4).zip(offers) {
-                slot.copy_from_slice(&offer.to_be_bytes());
+            for (slot, offer) in bytes.as_chunks_mut().0.iter_mut().zip(offers) {
+                *slot = offer.to_be_bytes();
             }
             let expected = expected.map(|(major, minor)| Version { major, minor });
             assert_eq!(Version::negotiate(bytes), expected, "{offers:08X?}");

@@ -254,7 +254,7 @@ pub(super) fn session_bytes(
 pub(super) fn prefixed(kind: u8, prefix: &impl serde::Serialize, entry: &[u8]) -> Bytes {
     let mut out = Vec::with_capacity(32 + entry.len());
     out.extend_from_slice(&[VERSION, kind]);
-    let mut out = postcard::to_extend(prefix, out).expect("plain data always encodes");
+    let mut out = postcard::serialize_with_flavor(prefix, out).expect("plain data always encodes");
     out.extend_from_slice(entry);
     out.into()
 }

@@ -79,8 +79,8 @@ pub struct DeferredEdge {
 impl Deferred {
     pub(super) fn encode(&self, edge: Option<&DeferredEdge>) -> Bytes {
         let bytes = match edge {
-            Some(edge) => postcard::to_allocvec(&(self, edge)),
-            None => postcard::to_allocvec(self),
+            Some(edge) => postcard::to_vec(&(self, edge)),
+            None => postcard::to_vec(self),
         };
         bytes.expect("plain data always encodes").into()
     }
@@ -165,7 +165,7 @@ impl ConstraintSet {
 impl Defined {
     /// The row of constraints that no entry of this partition has defined.
     pub(super) fn row(guard: ConstraintSet) -> Vec<u8> {
-        postcard::to_allocvec(&Self { guard, since: 0 }).expect("plain data always encodes")
+        postcard::to_vec(&Self { guard, since: 0 }).expect("plain data always encodes")
     }
 
     pub(super) fn of(view: &dyn ReadView, group: GroupId) -> Result<Self, StoreError> {
@@ -181,7 +181,7 @@ impl Applying<'_> {
     pub(super) fn define(&mut self, guard: ConstraintSet) -> Result<Outcome, StoreError> {
         if guard.version > self.defined.guard.version {
             *self.defined = Defined { guard, since: self.index.0 };
-            let row = postcard::to_allocvec(self.defined).expect("plain data always encodes");
+            let row = postcard::to_vec(self.defined).expect("plain data always encodes");
             if !mutant!(ConstraintsNotPersisted) {
                 self.overlay.replace(&rows::key(self.group, GUARD, &[]), &row)?;
             }

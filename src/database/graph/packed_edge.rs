@@ -107,8 +107,9 @@ pub(super) fn pack(key: &[u8], head: &Head, block: &[u8]) -> Option<Vec<u8>> {
     head.put_tagged(&mut row);
     row.push(FLAG | head.stamp.map_or(0, |_| IS_STAMPED));
     head.stamp.inspect(|stamp| stamp.put(&mut row));
-    let mut row =
-        postcard::to_extend(&prefix, row).ok().filter(|_| Head { id: head.id, ..prefix.head() } == *head)?;
+    let mut row = postcard::serialize_with_flavor(&prefix, row)
+        .ok()
+        .filter(|_| Head { id: head.id, ..prefix.head() } == *head)?;
     [first, second, third].into_iter().for_each(|part| row.extend_from_slice(part));
     Some(row)
 }

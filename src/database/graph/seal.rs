@@ -49,7 +49,7 @@ impl Seal {
     }
 
     pub(crate) fn encode(self) -> Vec<u8> {
-        postcard::to_allocvec(&self).expect("plain data always encodes")
+        postcard::to_vec(&self).expect("plain data always encodes")
     }
 }
 

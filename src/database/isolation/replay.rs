@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use kotoba_query::{Context, Counters, Error, Graph, Map, Share, Statement, Summary, Value};
-use postcard::ser_flavors::Flavor;
+use postcard::{BufferFull, ser_flavors::Flavor};
 
 use crate::Transaction;
 
@@ -173,17 +173,19 @@ struct BoundedBuffer {
 
 impl Flavor for BoundedBuffer {
     type Output = Vec<u8>;
+    type PushError = BufferFull;
+    type FinalizeError = std::convert::Infallible;
 
-    fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, data: &[u8]) -> Result<(), BufferFull> {
         let fits = self.bytes.len() + data.len() <= self.bytes_max;
-        fits.then(|| self.bytes.extend_from_slice(data)).ok_or(postcard::Error::SerializeBufferFull)
+        fits.then(|| self.bytes.extend_from_slice(data)).ok_or(BufferFull)
     }
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), BufferFull> {
         self.try_extend(&[byte])
     }
 
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
+    fn finalize(self) -> Result<Vec<u8>, Self::FinalizeError> {
         Ok(self.bytes)
     }
 }

@@ -251,7 +251,8 @@ impl MetaCommand {
 }
 
 pub(super) fn encode(version: u8, value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, alloc::vec![version]).expect("numbers, texts and lists always encode")
+    postcard::serialize_with_flavor(value, alloc::vec![version])
+        .expect("numbers, texts and lists always encode")
 }
 
 pub(super) fn decode<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, DecodeError> {
@@ -261,10 +262,7 @@ pub(super) fn decode<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T
     if found != version {
         return Err(DecodeError::Version(Some(found)));
     }
-    match postcard::take_from_bytes(body) {
-        Ok((value, [])) => Ok(value),
-        Ok(_) | Err(_) => Err(DecodeError::Malformed),
-    }
+    postcard::from_bytes_exact(body).map_err(|_| DecodeError::Malformed)
 }
 
 #[cfg(test)]

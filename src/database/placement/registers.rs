@@ -138,7 +138,7 @@ impl Registers {
     /// Never: plain data always encodes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("plain data always encodes")
+        postcard::to_vec(self).expect("plain data always encodes")
     }
 
     /// Decodes the registers.

@@ -28,7 +28,7 @@ impl ErasureLog {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(&self.0).expect("plain data always encodes")
+        postcard::to_vec(&self.0).expect("plain data always encodes")
     }
 
     /// Adds or replaces an erasure. Returns false if there is no room to begin it.

@@ -81,7 +81,7 @@ impl Folder {
     pub(crate) async fn write_head(&self, segment: Segment, head: &Head) -> Result<u64, ClusterError> {
         self.write(
             segment,
-            postcard::to_allocvec(&(head, &head.metadata.branches)).expect("plain data always encodes"),
+            postcard::to_vec(&(head, &head.metadata.branches)).expect("plain data always encodes"),
         )
         .await
     }
@@ -116,7 +116,7 @@ impl Folder {
     }
 
     fn checksum(&self, checkpoint: &Checkpoint) -> String {
-        format::checksum(&self.path, &postcard::to_allocvec(checkpoint).expect("plain data always encodes"))
+        format::checksum(&self.path, &postcard::to_vec(checkpoint).expect("plain data always encodes"))
             .to_string()
     }
 }

@@ -234,7 +234,7 @@ pub(crate) fn checksum(key: &str, bytes: &[u8]) -> blake3::Hash {
 }
 
 pub(crate) fn pack(key: &str, payload: &[u8]) -> Vec<u8> {
-    let compressed = lz4_flex::compress_prepend_size(payload);
+    let compressed = lz4_flex::block::compress_prepend_size(payload);
     [MAGIC, checksum(key, &compressed).as_bytes(), &compressed].concat()
 }
 
@@ -242,7 +242,7 @@ pub(crate) fn unpack(key: &str, object: &[u8]) -> Option<Vec<u8>> {
     let (sum, compressed) = object.strip_prefix(MAGIC)?.split_first_chunk::<32>()?;
     let size = u32::from_le_bytes(*compressed.first_chunk()?) as usize;
     (checksum(key, compressed) == *sum && size <= PAYLOAD_BYTES_MAX)
-        .then(|| lz4_flex::decompress_size_prepended(compressed).ok())?
+        .then(|| lz4_flex::block::decompress_size_prepended(compressed).ok())?
 }
 
 #[cfg(test)]

@@ -375,9 +375,7 @@ impl<'p, T: DeserializeOwned> Input<'p, T> {
 }
 
 fn push(sorter: &mut Sorter, key: &[&[u8]], record: &impl Serialize) -> Result<(), ClusterError> {
-    sorter
-        .push(key, &[&postcard::to_allocvec(record).expect("plain data always encodes")])
-        .map_err(unsortable)
+    sorter.push(key, &[&postcard::to_vec(record).expect("plain data always encodes")]).map_err(unsortable)
 }
 
 fn write(writer: &mut BackupWriter, shape: Shape, version: Version) -> Result<(), ClusterError> {

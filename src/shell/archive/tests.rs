@@ -252,7 +252,7 @@ async fn a_restore_honours_an_erasure_that_only_a_later_full_backup_has() {
     let node = *Cid::of(&block).digest();
     // A `Record::Version` of a node's first block, at index and timestamp 1. Some of its fields are private.
     let version = (0_u8, [&[0x18], &node[..]].concat(), 1_u64, 1_u64, [0_u8; 4], block);
-    *database.records.lock().unwrap() = postcard::to_allocvec(&version).unwrap();
+    *database.records.lock().unwrap() = postcard::to_vec(&version).unwrap();
     archiver.archive_changes(&database).await.unwrap();
     archiver.take_full_backup(&database).await.unwrap();
     let before = Timestamp(database.clock.load(Relaxed).into());

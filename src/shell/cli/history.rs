@@ -146,14 +146,12 @@ pub(super) async fn erase(args: EraseArgs) -> Result<ExitCode, ClusterError> {
         [("cids", cids), ("historyOnly", Value::Boolean(args.history_only)), ("wait", duration(args.wait))];
     let client = connect(args.connect).await?;
     let reporting = async {
-        for reports in 1.. {
+        let mut elapsed = std::time::Duration::ZERO;
+        loop {
             tokio::time::sleep(REPORT).await;
-            output::message(&format!(
-                "erasing: the nodes rewrite their files ({} s)",
-                (REPORT * reports).as_secs()
-            ));
+            elapsed += REPORT;
+            output::message(&format!("erasing: the nodes rewrite their files ({} s)", elapsed.as_secs()));
         }
-        std::future::pending().await
     };
     let result = tokio::select! {
         biased;

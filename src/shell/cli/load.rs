@@ -92,7 +92,7 @@ fn send(
         let count = records.iter().filter(|record| matches!(record, Record::Version { .. })).count();
         let write = &v1::WriteLoadRequest {
             layout,
-            records: postcard::to_allocvec(&records).expect("plain data always encodes").into(),
+            records: postcard::to_vec(&records).expect("plain data always encodes").into(),
         };
         runtime.block_on(
             client.call_load(|mut service| async move { service.write_load(write.clone()).await }),

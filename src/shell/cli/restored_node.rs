@@ -71,8 +71,7 @@ fn load(
     backup.send_records(scratch, &mut |records| {
         progress.add(records.len());
         runtime.block_on(
-            databases
-                .write_load(layout, &postcard::to_allocvec(&records).expect("plain data always encodes")),
+            databases.write_load(layout, &postcard::to_vec(&records).expect("plain data always encodes")),
         )
     })?;
     runtime.block_on(databases.finish_load(layout, &backup.control()?.encode())).map(|()| layout)

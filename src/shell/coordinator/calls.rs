@@ -88,8 +88,8 @@ pub(super) async fn send(
         return Ok(None);
     }
     let request = match router.handle.layout.id {
-        LayoutId::GENESIS => postcard::to_allocvec(&call()),
-        id => postcard::to_allocvec(&(Call::Layout(id), call())),
+        LayoutId::GENESIS => postcard::to_vec(&call()),
+        id => postcard::to_vec(&(Call::Layout(id), call())),
     };
     let request = request.expect("plain data always encodes");
     if request.len() > REQUEST_BYTES_MAX {

@@ -106,5 +106,5 @@ fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<(T, DecodedMe
 }
 
 fn encode(message: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(message).expect("plain data always encodes")
+    postcard::to_vec(message).expect("plain data always encodes")
 }

@@ -43,7 +43,7 @@ impl CallHandler for Server {
                 ErrorCode::TooLarge => Reply::TooLarge,
                 code => Reply::Failed { code: code.to_string(), message: error.to_string() },
             });
-            reply.reply(postcard::to_allocvec(&response).expect("plain data always encodes").into());
+            reply.reply(postcard::to_vec(&response).expect("plain data always encodes").into());
         });
     }
 }

@@ -124,7 +124,7 @@ fn the_plain_graph_can_be_stored_and_dropped_however_long_its_history_is() {
     plain.apply(&GraphOperation::CreateNode { node: 0 });
     let update = |value| GraphOperation::Update { entity: Entity::Node(0), property: 0, value };
     (0..100_000).for_each(|value| drop(plain.apply(&update(value))));
-    let bytes = postcard::to_allocvec(&plain).expect("the plain graph serialises");
+    let bytes = postcard::to_vec(&plain).expect("the plain graph serialises");
     let again: PlainGraph = postcard::from_bytes(&bytes).expect("what was serialised");
     assert_eq!(Machine::digest(&again), Machine::digest(&plain));
     let history = GraphOperation::History { entity: Entity::Node(0) };

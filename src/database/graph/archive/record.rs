@@ -66,7 +66,7 @@ impl Record {
             out.push(ID_TAG);
             rows::put_varint(out, id.cast_unsigned());
         }
-        *out = postcard::to_extend(self, std::mem::take(out)).expect("plain data always encodes");
+        postcard::to_extend(self, out).expect("plain data always encodes");
     }
 
     /// Decodes consecutive records.
@@ -74,18 +74,18 @@ impl Record {
         std::iter::from_fn(move || {
             let decoded = (!bytes.is_empty()).then(|| Self::split(bytes))?;
             bytes = decoded.as_ref().map_or(&[], |(_, rest)| rest);
-            Some(decoded.map(|(record, _)| record).map_err(|_| StoreError::Damaged("an archived record")))
+            Some(decoded.map(|(record, _)| record).ok_or(StoreError::Damaged("an archived record")))
         })
     }
 
-    fn split(bytes: &[u8]) -> postcard::Result<(Self, &[u8])> {
-        let Some(tagged) = bytes.strip_prefix(&[ID_TAG]) else { return postcard::take_from_bytes(bytes) };
-        let ((id, mut record), rest) = postcard::take_from_bytes::<(u64, Self)>(tagged)?;
-        match (&mut record, i64::try_from(id)) {
-            (Self::Version(version) | Self::Survivor(version), Ok(id)) => version.id = Some(id),
-            _ => return Err(postcard::Error::DeserializeBadEncoding),
-        }
-        Ok((record, rest))
+    fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let Some(tagged) = bytes.strip_prefix(&[ID_TAG]) else {
+            return postcard::take_from_bytes(bytes).ok();
+        };
+        let ((id, mut record), rest) = postcard::take_from_bytes::<(u64, Self)>(tagged).ok()?;
+        let (Self::Version(version) | Self::Survivor(version)) = &mut record else { return None };
+        version.id = Some(i64::try_from(id).ok()?);
+        Some((record, rest))
     }
 }
 

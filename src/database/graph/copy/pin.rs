@@ -73,7 +73,6 @@ impl Applying<'_> {
     }
 
     fn save_pins(&mut self, pins: &Pins) -> Result<(), StoreError> {
-        self.overlay
-            .replace(&key(self.group), &postcard::to_allocvec(pins).expect("plain data always encodes"))
+        self.overlay.replace(&key(self.group), &postcard::to_vec(pins).expect("plain data always encodes"))
     }
 }

@@ -53,7 +53,7 @@ impl HistoryEntry {
     #[must_use]
     pub fn encode(&self, client_id: &str, request_id: RequestId, acked_below: RequestId) -> Bytes {
         let out = command::session_bytes(KIND_HISTORY, client_id, request_id, acked_below, 0);
-        postcard::to_extend(self, out).expect("plain data always encodes").into()
+        postcard::serialize_with_flavor(self, out).expect("plain data always encodes").into()
     }
 
     /// `None` if the payload is not a history entry, or must not be applied.

@@ -50,8 +50,8 @@ impl Horizon {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self.fence {
-            Timestamp::ZERO => postcard::to_allocvec(self),
-            fence => postcard::to_allocvec(&(self, fence)),
+            Timestamp::ZERO => postcard::to_vec(self),
+            fence => postcard::to_vec(&(self, fence)),
         }
         .expect("plain data always encodes")
     }

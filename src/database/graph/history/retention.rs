@@ -115,10 +115,10 @@ impl Retention {
     pub fn encode(&self) -> Vec<u8> {
         match self.erasing.is_empty() {
             _ if self.is_own != self.period.is_some() => {
-                postcard::to_allocvec(&(self, &self.erasing, self.is_own))
+                postcard::to_vec(&(self, &self.erasing, self.is_own))
             }
-            true => postcard::to_allocvec(self),
-            false => postcard::to_allocvec(&(self, &self.erasing)),
+            true => postcard::to_vec(self),
+            false => postcard::to_vec(&(self, &self.erasing)),
         }
         .expect("plain data always encodes")
     }

@@ -316,7 +316,7 @@ impl Executor<'_> {
         self.push(
             0,
             version,
-            postcard::to_allocvec(&(&change, &change.authorship)).expect("plain data always encodes"),
+            postcard::to_vec(&(&change, &change.authorship)).expect("plain data always encodes"),
         )
     }
 

@@ -201,21 +201,19 @@ impl ReadResponse {
         if self.found.iter().all(|found| found.id.is_none()) {
             return encoded;
         }
-        let append = |out, found: &Found| postcard::to_extend(&found.id, out);
+        let append = |out, found: &Found| postcard::serialize_with_flavor(&found.id, out);
         self.found.iter().try_fold(encoded, append).expect("plain data always encodes")
     }
 
-    /// Decodes the ids that follow the encoded response.
-    ///
-    /// # Errors
-    /// Unless there is one id for each entity.
-    pub fn with_ids(mut self, mut rest: &[u8]) -> postcard::Result<Self> {
+    /// Decodes the ids that follow the encoded response. `None` unless there is one id for each entity.
+    #[must_use]
+    pub fn with_ids(mut self, mut rest: &[u8]) -> Option<Self> {
         if !rest.is_empty() {
             for found in &mut self.found {
-                (found.id, rest) = postcard::take_from_bytes(rest)?;
+                (found.id, rest) = postcard::take_from_bytes(rest).ok()?;
             }
         }
-        Ok(self)
+        Some(self)
     }
 
     /// A 16-byte hash that is the same for equal results.

@@ -258,10 +258,10 @@ impl txn::Rows for Applying<'_> {
         let stamp = self.write_stamp(&block, true);
         let intent = Intent { holder, since: self.index.0, block, then, stamp, id };
         let room = Vec::with_capacity(size);
-        let mut intent = postcard::to_extend(&intent, room).expect("plain data always encodes");
+        let mut intent = postcard::serialize_with_flavor(&intent, room).expect("plain data always encodes");
         stamp.inspect(|stamp| stamp.put(&mut intent));
         if let Some(id) = id {
-            intent = postcard::to_extend(&id, intent).expect("plain data always encodes");
+            postcard::to_extend(&id, &mut intent).expect("plain data always encodes");
         }
         let key = rows::key(self.group, INTENT, &[&place.0]);
         if self.held.len() < bound!(COPIED_LOCKS_MAX, 2) || self.held.contains_key(&held) {
@@ -337,7 +337,7 @@ impl txn::Rows for Applying<'_> {
         let key = rows::key(self.group, RECORD, &[&attempt_part(attempt)]);
         match record {
             Some(record) => {
-                let row = postcard::to_allocvec(&record).expect("plain data always encodes");
+                let row = postcard::to_vec(&record).expect("plain data always encodes");
                 self.overlay.replace(&key, &row)
             }
             None => self.take(&key).map(drop),

@@ -26,7 +26,7 @@ pub fn encode_answer(answer: &Answer) -> Bytes {
         Ok(outcome) => (0, Some(outcome)),
         Err(error) => (error.code(), None),
     };
-    postcard::to_allocvec(&(code, outcome)).expect("plain data always encodes").into()
+    postcard::to_vec(&(code, outcome)).expect("plain data always encodes").into()
 }
 
 /// Decodes a result. `None` if it is malformed.
@@ -65,7 +65,7 @@ pub fn without_advance(entry: &[u8]) -> &[u8] {
 #[must_use]
 pub fn entry_bytes(client_id: &str, request_id: RequestId, acked_below: RequestId, entry: &Entry) -> Bytes {
     let out = command::session_bytes(KIND_TRANSACTION, client_id, request_id, acked_below, 0);
-    postcard::to_extend(entry, out).expect("plain data always encodes").into()
+    postcard::serialize_with_flavor(entry, out).expect("plain data always encodes").into()
 }
 
 /// Decodes a log entry and its session, which only an `Advance` lacks. `None` if the entry must not be applied.
@@ -140,7 +140,7 @@ pub(crate) fn exactly<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T
 /// Encodes an outcome as the session stores it.
 pub(crate) fn encode_outcome(outcome: &Outcome, out: &mut Vec<u8>) {
     out.push(OF_TRANSACTION);
-    out.extend(postcard::to_allocvec(outcome).expect("plain data always encodes"));
+    out.extend(postcard::to_vec(outcome).expect("plain data always encodes"));
 }
 
 /// The tag of a transaction's outcome. No other stored outcome begins with it.

@@ -144,7 +144,7 @@ impl Transaction {
         let items = self.complete_hops(expansion, items, is_last).await?;
         Ok(Page {
             items,
-            resume: (!is_last).then(|| postcard::to_allocvec(&rest).expect("plain data always encodes")),
+            resume: (!is_last).then(|| postcard::to_vec(&rest).expect("plain data always encodes")),
         })
     }
 

@@ -38,7 +38,7 @@ enum Source {
 }
 
 fn page_of<T>(items: Vec<T>, next: Option<Position>) -> Page<T> {
-    Page { items, resume: next.map(|next| postcard::to_allocvec(&next).expect("plain data always encodes")) }
+    Page { items, resume: next.map(|next| postcard::to_vec(&next).expect("plain data always encodes")) }
 }
 
 fn store_page<T>(Page { items, resume }: Page<T>) -> Page<T> {

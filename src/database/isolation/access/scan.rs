@@ -75,7 +75,7 @@ impl Rest {
     pub fn into_resume(mut self, read: impl IntoIterator<Item = Read>) -> Option<Vec<u8>> {
         let left = read.into_iter().map(|(part, after)| Part { after, ..part });
         self.parts.extend(left.filter(|part| part.after.is_some()));
-        (!self.parts.is_empty()).then(|| postcard::to_allocvec(&self).expect("plain data always encodes"))
+        (!self.parts.is_empty()).then(|| postcard::to_vec(&self).expect("plain data always encodes"))
     }
 }
 

@@ -66,5 +66,5 @@ fn is_identical(before: &Map, now: &Map) -> bool {
         return kotoba_query::is_equal(&Value::Map(before.clone().into()), &Value::Map(now.clone().into()))
             == Some(true);
     }
-    matches!([before, now].map(postcard::to_allocvec), [Ok(before), Ok(now)] if before == now)
+    matches!([before, now].map(postcard::to_vec), [Ok(before), Ok(now)] if before == now)
 }

@@ -121,11 +121,11 @@ impl Catalogue {
         let of_nodes = Self { rules, search_indexes: Vec::new(), retiring: Vec::new(), ..*self };
         let bytes = match (of_relationships.is_empty(), self.search_indexes.is_empty()) {
             _ if !self.retiring.is_empty() => {
-                postcard::to_allocvec(&(of_nodes, of_relationships, &self.search_indexes, &self.retiring))
+                postcard::to_vec(&(of_nodes, of_relationships, &self.search_indexes, &self.retiring))
             }
-            (true, true) => postcard::to_allocvec(&of_nodes),
-            (false, true) => postcard::to_allocvec(&(of_nodes, of_relationships)),
-            (_, false) => postcard::to_allocvec(&(of_nodes, of_relationships, &self.search_indexes)),
+            (true, true) => postcard::to_vec(&of_nodes),
+            (false, true) => postcard::to_vec(&(of_nodes, of_relationships)),
+            (_, false) => postcard::to_vec(&(of_nodes, of_relationships, &self.search_indexes)),
         };
         bytes.expect("plain data always encodes")
     }

@@ -41,7 +41,7 @@ impl SchemaHistory {
 
     /// The register's value.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("plain data always encodes")
+        postcard::to_vec(self).expect("plain data always encodes")
     }
 
     /// Records the names that are about to be created or dropped, and forgets what is below the horizon.

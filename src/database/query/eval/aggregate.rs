@@ -153,7 +153,7 @@ impl Accumulator {
     ) -> Result<(), Error> {
         const NAME: &str = "gds.graph.project()";
         let _copy = meter.reserve(meter.encoded_bytes(std::slice::from_ref(value))?, NAME)?;
-        let bytes = postcard::to_allocvec(value).expect("plain data always encodes");
+        let bytes = postcard::to_vec(value).expect("plain data always encodes");
         for _ in 0..weight {
             meter.tick(1)?;
             memory.add(2 * bytes.len(), NAME, meter)?;

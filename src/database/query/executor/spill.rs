@@ -62,8 +62,7 @@ impl RunFile {
 
     fn write_frame(&mut self, run: &Run) -> Result<(), Error> {
         let _buffer = run.meter.reserve(std::mem::take(&mut self.cost) * BYTES_PER_UNIT, self.operator)?;
-        let bytes =
-            postcard::to_allocvec(&std::mem::take(&mut self.frame)).expect("plain data always encodes");
+        let bytes = postcard::to_vec(&std::mem::take(&mut self.frame)).expect("plain data always encodes");
         self.file.append(&bytes)?;
         self.frames.push_back(self.length..self.length + bytes.len() as u64);
         self.length += bytes.len() as u64;

@@ -149,7 +149,7 @@ impl Catalog {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("plain data always encodes")
+        postcard::to_vec(self).expect("plain data always encodes")
     }
 
     pub fn contains(&self, id: u64) -> bool {
@@ -201,7 +201,7 @@ impl Catalog {
         };
         self.definitions.insert(definition.id, definition.clone());
         let own = Vec::from_iter(self.definitions.values().filter(|other| other.owner == definition.owner));
-        if postcard::to_allocvec(&own).expect("plain data always encodes").len() > USER_BYTES_MAX {
+        if postcard::to_vec(&own).expect("plain data always encodes").len() > USER_BYTES_MAX {
             return Err(refusal(format!(
                 "The statements, parameters and steps that define a user's named graphs may take {} KiB: drop a graph, or store large \
                  parameters in the database first",

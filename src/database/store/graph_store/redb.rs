@@ -14,8 +14,8 @@ use std::{
 use bytes::Bytes;
 use kotoba_runtime::fs::{self, File, FileExt as _, OpenOptions};
 use redb::{
-    Database, Durability, ReadOnlyTable, ReadableDatabase as _, StorageBackend, TableDefinition,
-    TransactionError,
+    BackendError, Database, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _,
+    StorageBackend, TableDefinition, TransactionError,
 };
 
 use super::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, StoreMetrics, Visitor};
@@ -106,7 +106,7 @@ impl ReadView for RedbView {
         let table = self.rows.as_ref().map_err(Clone::clone)?;
         let end = range.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let bounds: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Included(&range.start), end);
-        let mut rows = table.range::<&[u8]>(bounds).map_err(failed("read"))?;
+        let mut rows = table.range(bounds).map_err(failed("read"))?;
         loop {
             let row = match order {
                 Order::Ascending => rows.next(),
@@ -180,23 +180,23 @@ impl OneFile {
 }
 
 impl StorageBackend for OneFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.metadata()?.len())
     }
 
-    fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(into, offset)
+    fn read(&self, offset: u64, into: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read_exact_at(into, offset)?)
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.0.set_len(length)
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(length)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync_data()?)
     }
 
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+    fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_all_at(bytes, offset)?)
     }
 }

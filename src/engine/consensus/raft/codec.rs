@@ -75,7 +75,7 @@ impl Message {
             term: self.term.into(),
             body: WireBody::of(&self.body),
         };
-        postcard::to_extend(&wire, vec![VERSION]).expect("numbers and lists always encode")
+        postcard::serialize_with_flavor(&wire, vec![VERSION]).expect("numbers and lists always encode")
     }
 
     /// Decodes and validates a message.
@@ -85,8 +85,7 @@ impl Message {
     pub fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
         match bytes.split_first() {
             Some((&VERSION, body)) => {
-                let (wire, rest) = postcard::take_from_bytes(body).map_err(|_| MessageError::Malformed)?;
-                if rest.is_empty() { WireMessage::message(wire) } else { Err(MessageError::Malformed) }
+                WireMessage::message(postcard::from_bytes_exact(body).map_err(|_| MessageError::Malformed)?)
             }
             Some((&version, _)) => Err(MessageError::Version(version)),
             None => Err(MessageError::Malformed),

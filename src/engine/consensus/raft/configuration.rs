@@ -150,10 +150,10 @@ impl Configuration {
         let plain = self.witnesses.is_empty() && !self.lone_copy;
         let mut bytes = alloc::vec![if plain { PLAIN } else { WITH_WITNESSES }];
         let members = (&self.voters, &self.outgoing, &self.learners, self.auto_leave);
-        bytes.extend(postcard::to_allocvec(&members).expect("lists of numbers always encode"));
+        bytes.extend(postcard::to_vec(&members).expect("lists of numbers always encode"));
         if !plain {
             let witnesses = (&self.witnesses, self.lone_copy);
-            bytes.extend(postcard::to_allocvec(&witnesses).expect("lists of numbers always encode"));
+            bytes.extend(postcard::to_vec(&witnesses).expect("lists of numbers always encode"));
         }
         bytes
     }

@@ -189,7 +189,7 @@ impl Replica {
     fn grant_vote(&mut self, now: Now, to: ReplicaId) {
         if self.hard_state.vote.is_none() {
             self.hard_state = HardState { vote: Some(to), ..self.hard_state };
-            let hard_state = Some(self.hard_state).filter(|_| !mutant!(VoteNotPersisted));
+            let hard_state = (!mutant!(VoteNotPersisted)).then_some(self.hard_state);
             self.write(now, Change { hard_state, ..Change::default() });
         }
         // Granting a vote resets the election timer.

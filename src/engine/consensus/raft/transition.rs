@@ -24,7 +24,7 @@ impl Replica {
             adopted.vote = self.hard_state.vote;
         }
         self.hard_state = adopted;
-        let hard_state = Some(self.hard_state).filter(|_| !mutant!(TermNotPersisted));
+        let hard_state = (!mutant!(TermNotPersisted)).then_some(self.hard_state);
         self.write(now, Change { hard_state, ..Change::default() });
         self.step_down(now);
     }

@@ -159,7 +159,7 @@ impl ReplicaSet {
     pub fn remove(&mut self, id: GroupId) {
         self.stop(id);
         self.removing.insert(id);
-        self.enqueue(removal(id), Some(Continuation::Delete).filter(|_| !mutant!(DeleteBeforeRemovalLogged)));
+        self.enqueue(removal(id), (!mutant!(DeleteBeforeRemovalLogged)).then_some(Continuation::Delete));
         if mutant!(DeleteBeforeRemovalLogged) {
             self.directives.push_back(Directive::Delete(id));
         }

@@ -128,7 +128,8 @@ impl Transport {
         if let Security::Tls { ca, certificate, key } = &config.security {
             // Tonic's server uses the process's default provider. Without one, rustls installs the only one that is compiled in, and
             // panics if there are two. An error means that the application has installed its own, which works too.
-            _ = ring::default_provider().install_default();
+            #[expect(deprecated, reason = "`docs/internals/decisions.md` says why `ring` stays")]
+            let _ = ring::default_provider().install_default();
             let authority = Certificate::from_pem(read_pem(ca).await?);
             let identity = Identity::from_pem(read_pem(certificate).await?, read_pem(key).await?);
             let own = ServerTlsConfig::new()

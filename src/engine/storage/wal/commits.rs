@@ -90,7 +90,7 @@ impl CommitFiles {
 }
 
 fn encode(log: LogId, sequence: u64, points: &CommitPoints) -> Vec<u8> {
-    let body = postcard::to_allocvec(&(sequence, points)).expect("plain data always encodes");
+    let body = postcard::to_vec(&(sequence, points)).expect("plain data always encodes");
     let length = u32::try_from(body.len()).expect("the number of groups is bounded");
     [&MAGIC[..], &checksum(log, &body), &length.to_le_bytes(), &body].concat()
 }

@@ -37,8 +37,8 @@ impl Bucket {
     /// `location` is `BUCKET/PREFIX`.
     pub(super) fn open(location: &str) -> Result<Self, String> {
         let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
-        // Another provider that is installed already does as well.
-        _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+        // `reqwest` uses the process's default provider. An error means that one is installed already.
+        _ = std::sync::Arc::unwrap_or_clone(kotoba_rpc::net::tls::provider()).install_default();
         let variables = Variables::gather()?;
         let builder = configure(&variables)?.with_bucket_name(bucket);
         let objects = builder.clone().build().or_else(|error| {

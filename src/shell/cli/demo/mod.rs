@@ -58,7 +58,8 @@ pub(super) async fn run(args: DemoArgs) -> Result<ExitCode, ClusterError> {
             "Change this one: [:depends_on*1..3] counts indirect users too, b.license ranks licences.\n\n  \
              kotoba-cluster query \"{QUERY}\"\n"
         ));
-        stop.await;
+        // A signal is the normal way to end the demo, so its exit status does not count.
+        _ = stop.await;
     }
     processes.stop().await;
     Ok(code)

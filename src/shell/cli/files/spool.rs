@@ -30,7 +30,8 @@ impl<T: Serialize + DeserializeOwned> Spool<T> {
     }
 
     pub(crate) fn push(&mut self, item: &T) -> Result<(), ClusterError> {
-        let bytes = postcard::to_extend(item, Vec::with_capacity(256)).expect("plain data always encodes");
+        let bytes = postcard::serialize_with_flavor(item, Vec::with_capacity(256))
+            .expect("plain data always encodes");
         self.count += 1;
         self.file
             .write_all(&bytes.len().to_le_bytes())

@@ -66,7 +66,7 @@ impl Text {
 
     /// Whether the last line has no line end, as in a file that is cut off.
     pub(crate) fn ends_within_line(&self) -> Result<bool, ClusterError> {
-        let (length, mut last) = (self.0.metadata().map_err(unreadable)?.len(), [b'\n']);
+        let (length, mut last) = (self.0.metadata().map_err(unreadable)?.len(), *b"\n");
         self.0.read_at(&mut last, length.saturating_sub(1)).map_err(unreadable)?;
         Ok(!b"\r\n\x1a".contains(&last[0]))
     }

@@ -107,7 +107,7 @@ async fn has_nodes(client: &Client, partitions: u32) -> Result<bool, ClusterErro
 }
 
 fn hash((label, column): Table<'_>, value: &str) -> KeyHash {
-    key_hash(&postcard::to_allocvec(&(label, column, value)).expect("plain data always encodes"))
+    key_hash(&postcard::to_vec(&(label, column, value)).expect("plain data always encodes"))
 }
 
 /// A new node that the cluster has already, and the value by which it was found.

@@ -34,14 +34,15 @@ impl EdgeSpool {
     }
 
     pub(super) fn push(&mut self, target: KeyHash, edge: &Record<Ends>) -> Result<(), ClusterError> {
-        let mut bytes = postcard::to_extend(&(&edge.name, &edge.marks.types), Vec::with_capacity(256))
-            .map_err(no_room)?;
+        let mut bytes =
+            postcard::serialize_with_flavor(&(&edge.name, &edge.marks.types), Vec::with_capacity(256))
+                .map_err(no_room)?;
         bytes.extend_from_slice(&edge.block);
         let key: [&[u8]; 2] = [&target[..8], &key_hash(&bytes)];
         bytes.clear();
         self.count += 1;
         let sorter = self.sorter.as_mut().expect("all edges are written before any is read");
-        sorter.push(&key, &[&postcard::to_extend(edge, bytes).map_err(no_room)?]).map_err(no_room)
+        sorter.push(&key, &[&postcard::serialize_with_flavor(edge, bytes).map_err(no_room)?]).map_err(no_room)
     }
 
     /// Equal edges come with the keys that tell them apart.

@@ -56,7 +56,7 @@ enum Group<'g> {
 
 impl Group<'_> {
     fn key_hash(&self) -> KeyHash {
-        key_hash(&postcard::to_allocvec(self).expect("plain data always encodes"))
+        key_hash(&postcard::to_vec(self).expect("plain data always encodes"))
     }
 }
 

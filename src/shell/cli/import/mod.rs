@@ -231,7 +231,7 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
         let needs_level = edge.marks.edge_key.is_some() && !cluster.supports_marks;
         let step = if needs_level { None } else { Step::of_edge(&edge, existing, ends)? };
         if step.is_none() {
-            let record = postcard::to_allocvec(&(edge.place, edge.name, needs_level)).map_err(no_room)?;
+            let record = postcard::to_vec(&(edge.place, edge.name, needs_level)).map_err(no_room)?;
             left_out.push(&[&edge.place.sort_key()], &[&record]).map_err(no_room)?;
         }
         Ok(step)

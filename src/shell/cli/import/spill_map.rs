@@ -70,7 +70,7 @@ impl<T: Copy + Serialize + DeserializeOwned> SpillMap<T> {
         let mut index: Vec<_> = self.index.drain().collect();
         index.sort_unstable_by_key(|(hash, _)| u128::from_be_bytes(*hash));
         let encode = |position: u32| {
-            postcard::to_allocvec(&self.newest[position as usize]).expect("plain data always encodes")
+            postcard::to_vec(&self.newest[position as usize]).expect("plain data always encodes")
         };
         pages.set(index.into_iter().map(|(hash, position)| (hash, encode(position)))).map_err(no_room)?;
         self.newest.clear();

@@ -17,7 +17,7 @@ impl OnePhaseBackoff {
     pub(super) fn allows_attempt(&self) -> bool {
         // An attempt makes the next ones wait as if it had failed, because many commits may begin before its outcome.
         let next = |skips: u32| Some(skips.checked_sub(1).unwrap_or_else(|| self.penalty.load(Relaxed) / 2));
-        self.skips.fetch_update(Relaxed, Relaxed, next) == Ok(0)
+        self.skips.try_update(Relaxed, Relaxed, next) == Ok(0)
     }
 
     pub(super) fn record(&self, has_succeeded: bool) {

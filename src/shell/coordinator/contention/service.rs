@@ -68,7 +68,7 @@ pub(crate) struct LockService {
 /// Adds the hot keys to a timestamp's gRPC response.
 pub(crate) fn write_hot_keys(hot: &HotKeys, metadata: &mut MetadataMap) {
     if !hot.0.is_empty() {
-        let bytes = postcard::to_allocvec(hot).expect("plain data always encodes");
+        let bytes = postcard::to_vec(hot).expect("plain data always encodes");
         metadata.insert_bin(HOT_KEYS, MetadataValue::from_bytes(&bytes));
     }
 }

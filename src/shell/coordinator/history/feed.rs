@@ -248,7 +248,7 @@ pub fn change_row(
         edge.map_or(Value::Null, |edge| element_id(edge.source)),
         edge.map_or(Value::Null, |edge| element_id(edge.target)),
         state(change.before.as_ref())?,
-        state(Some(&change.after).filter(|_| !entity.deleted))?,
+        state((!entity.deleted).then_some(&change.after))?,
         commit,
         user,
     ])

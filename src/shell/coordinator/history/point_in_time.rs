@@ -130,7 +130,7 @@ fn short(cluster: &str) -> String {
 
 /// A position as consumers keep it.
 pub fn cursor(position: FeedPosition, cluster: &str) -> String {
-    let mut bytes = postcard::to_allocvec(&position).expect("plain data always encodes");
+    let mut bytes = postcard::to_vec(&position).expect("plain data always encodes");
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     format!("{CURSOR}:{}:{}", short(cluster), BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
 }

@@ -200,8 +200,7 @@ impl Transaction {
             }
             let resume =
                 response.resume.map(|after| VersionsResume { partition: partition.0, after, was_live });
-            let resume =
-                resume.map(|resume| postcard::to_allocvec(&resume).expect("plain data always encodes"));
+            let resume = resume.map(|resume| postcard::to_vec(&resume).expect("plain data always encodes"));
             return Ok(Page { items, resume });
         }
         Ok(Page { items: Vec::new(), resume: None })
@@ -243,7 +242,7 @@ impl Transaction {
         let (cluster, anchors) = (manager.cluster_id(), manager.anchors().await);
         let items =
             events.iter().map(|event| change_row(event, &cluster, &anchors)).collect::<Result<_, _>>()?;
-        let resume = postcard::to_allocvec(&(feed.position, end)).expect("plain data always encodes");
+        let resume = postcard::to_vec(&(feed.position, end)).expect("plain data always encodes");
         self.feed = Some(Box::new((feed, end)));
         Ok(Page { items, resume: Some(resume) })
     }

@@ -89,7 +89,7 @@ impl Databases {
             // A node that stops may lose its projections first.
             if current != saved && !self.default.drain.is_refusing() {
                 let (path, bytes) =
-                    (path.clone(), postcard::to_allocvec(&current).expect("plain data always encodes"));
+                    (path.clone(), postcard::to_vec(&current).expect("plain data always encodes"));
                 if let Ok(io::Result::Ok(())) =
                     tasks::blocking(move || fs::File::create(path)?.write_all(&bytes)).await
                 {

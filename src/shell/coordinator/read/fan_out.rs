@@ -85,7 +85,7 @@ impl ReadService {
                 }
                 FanOutAnswer::Found(admitted, response) => (admitted, *response),
                 FanOutAnswer::FoundWithIds(admitted, response, ids) => {
-                    (admitted, response.with_ids(&ids).map_err(|_| calls::unreadable())?)
+                    (admitted, response.with_ids(&ids).ok_or_else(calls::unreadable)?)
                 }
             };
             memory.hold(response.found.iter().map(|found| size_of_val(found) + found.block.len()).sum())?;

@@ -98,7 +98,7 @@ impl ReadService {
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("plain data always encodes")
+    postcard::to_vec(value).expect("plain data always encodes")
 }
 
 pub(super) fn unreadable() -> ClusterError {

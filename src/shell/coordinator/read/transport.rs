@@ -1,8 +1,10 @@
 //! Sends read requests to a local replica or to the partitions' leaders, batched per node, and serves them there.
 
+use postcard::{DeserializerError, SerializerError, UnexpectedEnd};
 use std::{
     cell::{Cell, OnceCell},
     collections::BTreeMap,
+    convert::Infallible,
     pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
@@ -105,22 +107,23 @@ impl Codec {
         &mut self,
         admitted_read: AdmittedRead,
         timestamp: Timestamp,
-    ) -> postcard::Result<Vec<u8>> {
+    ) -> Result<Vec<u8>, SerializerError<Infallible, Infallible>> {
         let AdmittedRead { ask: PartitionRead { question, after, until, limit, .. }, admitted, ignored } =
             admitted_read;
         let known = self.last.take().filter(|(last, _)| Arc::ptr_eq(last, &question));
-        let bytes = known.map_or_else(|| postcard::to_allocvec(&*question), |(_, bytes)| Ok(bytes))?;
-        let mut encoded = postcard::to_extend(&(timestamp, admitted), Vec::with_capacity(bytes.len() + 32))?;
+        let bytes = known.map_or_else(|| postcard::to_vec(&*question), |(_, bytes)| Ok(bytes))?;
+        let mut encoded =
+            postcard::serialize_with_flavor(&(timestamp, admitted), Vec::with_capacity(bytes.len() + 32))?;
         encoded.extend_from_slice(&bytes);
         self.last = Some((question, bytes));
-        postcard::to_extend(&(after, until, limit, ignored), encoded)
+        postcard::serialize_with_flavor(&(after, until, limit, ignored), encoded)
     }
 
     pub(crate) fn read(
         &mut self,
         partition: PartitionId,
         encoded: &[u8],
-    ) -> postcard::Result<(Timestamp, AdmittedRead)> {
+    ) -> Result<(Timestamp, AdmittedRead), DeserializerError<UnexpectedEnd, Infallible>> {
         let ((timestamp, admitted), rest) = postcard::take_from_bytes(encoded)?;
         let (question, bytes) = match self.last.take().filter(|(_, bytes)| rest.starts_with(bytes)) {
             Some(known) => known,
@@ -244,8 +247,8 @@ impl ReadService {
     fn follower_for(&self, read: &AdmittedRead) -> Option<Arc<GroupHint>> {
         let is_learner =
             || self.router.handle.meta().role_of(self.router.peer()) == Some(MemberRole::Learner);
-        let group = Some(read.ask.partition.group())
-            .filter(|_| read.admitted > Index::ZERO && (!is_pruned(read) || is_learner()))?;
+        let group = (read.admitted > Index::ZERO && (!is_pruned(read) || is_learner()))
+            .then(|| read.ask.partition.group())?;
         let replica = self.router.handle.hint(group)?;
         let has_applied =
             replica.applied() >= read.admitted || read.admitted != CLOSED && mutant!(FollowerReadBeforeApply);
@@ -651,7 +654,7 @@ pub(crate) fn write_answer(response: Answer) -> v1::LookAnswer {
     match response {
         Ok((index, response)) => v1::LookAnswer {
             looked: response
-                .append_ids(postcard::to_allocvec(&(index.0, &response)).expect("plain data always encodes"))
+                .append_ids(postcard::to_vec(&(index.0, &response)).expect("plain data always encodes"))
                 .into(),
             ..v1::LookAnswer::default()
         },
@@ -668,8 +671,9 @@ pub(crate) fn read_answer(answer: &v1::LookAnswer) -> Answer {
         return Err(ClusterError::from_wire(&answer.error_code, &answer.error_message));
     }
     postcard::take_from_bytes::<(u64, ReadResponse)>(&answer.looked)
-        .and_then(|((index, response), rest)| Ok((Index(index), response.with_ids(rest)?)))
-        .map_err(|_| ClusterError::new(ErrorCode::Internal, "an answer to a transaction cannot be read"))
+        .ok()
+        .and_then(|((index, response), rest)| Some((Index(index), response.with_ids(rest)?)))
+        .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "an answer to a transaction cannot be read"))
 }
 
 #[cfg(test)]
@@ -697,7 +701,7 @@ mod tests {
             let request =
                 ReadRequest { timestamp, admitted, question: &**question, after, until, limit, ignored };
             let bytes = writer.write(admitted_read.clone(), timestamp).unwrap();
-            assert_eq!(bytes, postcard::to_allocvec(&request).unwrap());
+            assert_eq!(bytes, postcard::to_vec(&request).unwrap());
             assert_eq!(reader.read(PartitionId(0), &bytes), Ok((timestamp, admitted_read)));
         }
     }

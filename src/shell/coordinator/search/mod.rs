@@ -139,7 +139,7 @@ impl TransactionManager {
         let cluster = self.router.handle.meta().cluster_id;
         // After an erasure every index is built again: its files keep deleted documents.
         let erased = self.retention().unwrap_or_default().erased;
-        let bytes = postcard::to_allocvec(&(cluster, erased, kind, entity, labels, properties));
+        let bytes = postcard::to_vec(&(cluster, erased, kind, entity, labels, properties));
         xxhash_rust::xxh3::xxh3_128(&bytes.expect("plain data always encodes"))
     }
 

@@ -78,8 +78,8 @@ async fn answer(
     let index = Step::OracleRound.run(GroupId::META, quorum.confirm(router, &reports)).await?;
     // Read before checking the term: a deposed leader may apply its successor's reservation at any moment.
     let reserved = || {
-        Some(Timestamp(handle.database.reserved.load(std::sync::atomic::Ordering::Acquire)))
-            .filter(|_| leading() == Some(term))
+        let reserved = Timestamp(handle.database.reserved.load(std::sync::atomic::Ordering::Acquire));
+        (leading() == Some(term)).then_some(reserved)
     };
     oracle.on_applied(index, reserved()?);
     oracle.on_confirmed();

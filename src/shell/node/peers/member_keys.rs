@@ -38,7 +38,7 @@ impl MemberKeys {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(&self.0).expect("plain data always encodes")
+        postcard::to_vec(&self.0).expect("plain data always encodes")
     }
 }
 

@@ -338,8 +338,7 @@ impl Peers {
     /// Queues this node's health report for every peer.
     pub(crate) fn send_report(&self, report: &Report) {
         let capacity = *self.0.capacity.locked();
-        let report =
-            Bytes::from(postcard::to_allocvec(&(report, capacity)).expect("plain data always encodes"));
+        let report = Bytes::from(postcard::to_vec(&(report, capacity)).expect("plain data always encodes"));
         for member in self.0.members.read_locked().by_peer.values() {
             member.queue.push_report(report.clone());
         }

@@ -77,7 +77,7 @@ impl ReportExchange {
             echo: self.to_echo.take().map(|(timestamp, arrived)| timestamp.saturating_add(now - arrived)),
             is_bulk: mem::take(&mut self.bytes) >= BULK_BYTES,
         };
-        let mut command = postcard::to_allocvec(&header).expect("plain data always encodes");
+        let mut command = postcard::to_vec(&header).expect("plain data always encodes");
         command.extend_from_slice(&report);
         Some(v1::Forward { id: REPORT_ID, partition: 0, command: command.into() })
     }
@@ -110,7 +110,7 @@ mod tests {
     fn the_round_trip_excludes_the_time_that_an_echo_was_held() {
         let start = Instant::now();
         let send = |from: &mut ReportExchange, to: &mut ReportExchange, left, arrived| {
-            from.push(postcard::to_allocvec(&Report::default()).unwrap().into());
+            from.push(postcard::to_vec(&Report::default()).unwrap().into());
             let forward = from.take(0, start + Duration::from_millis(left)).unwrap();
             to.receive(&forward.command, start + Duration::from_millis(arrived)).unwrap();
             to.take_sample().round_trip.map(|took| took.as_millis())

@@ -28,7 +28,7 @@ impl Record {
     pub(super) fn encode(&self, command: &[u8]) -> Bytes {
         let mut out = Vec::with_capacity(32 + command.len());
         out.push(VERSION);
-        let mut out = postcard::to_extend(self, out).expect("a vector takes everything");
+        let mut out = postcard::serialize_with_flavor(self, out).expect("a vector takes everything");
         out.extend_from_slice(command);
         out.into()
     }

@@ -144,10 +144,10 @@ impl Accounts {
         let grants = self.iter().map(|(name, account)| (name, &account.grants));
         let grants = Vec::from_iter(grants.filter(|(_, grants)| !grants.is_empty()));
         match (self.0.is_empty(), extension.is_empty()) {
-            _ if !grants.is_empty() => postcard::to_allocvec(&(FORMAT, admins, extension, grants)),
+            _ if !grants.is_empty() => postcard::to_vec(&(FORMAT, admins, extension, grants)),
             (true, _) => Ok(Vec::new()),
-            (false, true) => postcard::to_allocvec(&(FORMAT, admins)),
-            (false, false) => postcard::to_allocvec(&(FORMAT, admins, extension)),
+            (false, true) => postcard::to_vec(&(FORMAT, admins)),
+            (false, false) => postcard::to_vec(&(FORMAT, admins, extension)),
         }
         .expect("plain data always encodes")
     }

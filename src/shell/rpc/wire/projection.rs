@@ -19,7 +19,7 @@ pub type ProjectionReports = Vec<Option<ProjectionReport>>;
 
 pub fn attach<T>(status: T, reports: &ProjectionReports) -> Response<T> {
     let (mut response, bytes) =
-        (Response::new(status), postcard::to_allocvec(reports).expect("plain data always encodes"));
+        (Response::new(status), postcard::to_vec(reports).expect("plain data always encodes"));
     response.metadata_mut().insert_bin(PROJECTION_KEY, MetadataValue::from_bytes(&bytes));
     response
 }

@@ -39,9 +39,9 @@ pub(super) fn save(
         let columns = contents.columns.iter().map(|(dimensions, column)| (*dimensions, column.chunks.len()));
         let graph = contents.graph.as_ref().and(hnsw::version());
         let header = Header { checkpoint, columns: columns.collect(), graph };
-        write_record(&mut file, &postcard::to_allocvec(&header).map_err(damaged)?)?;
+        write_record(&mut file, &postcard::to_vec(&header).map_err(damaged)?)?;
         for chunk in contents.columns.values().flat_map(|column| &column.chunks) {
-            write_record(&mut file, &postcard::to_allocvec(chunk).map_err(damaged)?)?;
+            write_record(&mut file, &postcard::to_vec(chunk).map_err(damaged)?)?;
         }
         contents.graph.iter().try_for_each(|graph| write_record(&mut file, &graph.encode()?))?;
         file.into_inner()?.sync_data()?;

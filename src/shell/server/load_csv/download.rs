@@ -17,13 +17,16 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use kotoba_files::wrong;
-use kotoba_rpc::{net::Socket, types::AllowedHost};
+use kotoba_rpc::{
+    net::{Socket, tls},
+    types::AllowedHost,
+};
 use kotoba_runtime::tasks::{self, JoinSet};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio::{net::TcpStream, sync::mpsc, time::timeout};
 use tokio_rustls::{
     TlsConnector,
-    rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName},
+    rustls::{ClientConfig, RootCertStore, pki_types::ServerName},
 };
 
 use super::Source;
@@ -176,7 +179,7 @@ impl Downloader {
                     .to_owned(),
             );
         }
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(tls::provider());
         let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         Ok(Arc::clone(
             self.tls.get_or_init(|| Arc::new(builder.with_root_certificates(roots).with_no_client_auth())),

@@ -74,5 +74,5 @@ fn without(mut set: BTreeSet<usize>, at: usize) -> BTreeSet<usize> {
 }
 
 fn encode(state: &Registers) -> Vec<u8> {
-    postcard::to_allocvec(state).expect("registers serialise")
+    postcard::to_vec(state).expect("registers serialise")
 }

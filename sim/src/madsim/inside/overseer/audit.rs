@@ -146,7 +146,7 @@ impl Overseer {
                 *position = Position::new(*index, *term);
             }
         }
-        let body = postcard::to_allocvec(&(sequence + 1, points)).expect("plain data encodes");
+        let body = postcard::to_vec(&(sequence + 1, points)).expect("plain data encodes");
         let checksum = crc32fast::hash(&[&overseen.of(machine).audit.log_id[..], &body].concat());
         let length = u32::try_from(body.len()).expect("few groups");
         let mut file = [&b"KDBc"[..], &checksum.to_le_bytes(), &length.to_le_bytes(), &body].concat();

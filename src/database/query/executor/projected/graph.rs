@@ -56,10 +56,7 @@ impl DynContext<'_> {
             })
             .await?;
         items.retain(|hop| matches_node(&hop.node, &expansion.to));
-        Ok(Page {
-            items,
-            resume: end.map(|end| postcard::to_allocvec(&end).expect("plain data always encodes")),
-        })
+        Ok(Page { items, resume: end.map(|end| postcard::to_vec(&end).expect("plain data always encodes")) })
     }
 
     /// Repeats something until no entity is missing for it.

@@ -87,7 +87,7 @@ impl Numbers {
 
     /// A cell of a column that holds numbers with this sign alone.
     fn evidence(&self, sign: Decimal) -> Option<&Example> {
-        let reading = Some(self.with(sign)).filter(|_| self.fits(sign) && !self.fits_both())?;
+        let reading = (self.fits(sign) && !self.fits_both()).then(|| self.with(sign))?;
         let grouped = reading.first_grouped.as_ref().filter(|_| reading.shows_thousands);
         reading.first_fraction.as_ref().or(grouped.map(|(cell, _)| cell))
     }

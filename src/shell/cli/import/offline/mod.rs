@@ -153,7 +153,7 @@ fn unsortable(error: io::Error) -> ClusterError {
 
 /// Encodes the head of a sorter's record.
 fn encode(head: &impl serde::Serialize) -> Vec<u8> {
-    postcard::to_extend(head, Vec::with_capacity(128)).expect("plain data always encodes")
+    postcard::serialize_with_flavor(head, Vec::with_capacity(128)).expect("plain data always encodes")
 }
 
 /// The head of a sorter's record, and the bytes behind it.

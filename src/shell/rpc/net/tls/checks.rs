@@ -14,7 +14,8 @@ use tokio_rustls::rustls::{
 use super::{Pem, TlsError, certificate::Validity};
 
 /// The application's crypto provider if it has installed one, or else `ring`.
-pub(super) fn provider() -> Arc<CryptoProvider> {
+#[expect(deprecated, reason = "`docs/internals/decisions.md` says why `ring` stays")]
+pub fn provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
 

@@ -22,8 +22,11 @@ use tonic::Status;
 
 #[cfg(not(madsim))]
 pub(crate) use self::reload::RELOAD_INTERVAL;
-use self::{certificate::Validity, checks::provider, reload::Reloadable};
-pub use self::{checks::Trust, reload::Pem};
+use self::{certificate::Validity, reload::Reloadable};
+pub use self::{
+    checks::{Trust, provider},
+    reload::Pem,
+};
 use crate::{net::failure::is_closed, types::config::TlsConfig};
 
 /// Why the three files cannot be used.

@@ -40,7 +40,6 @@ pub(super) async fn accept_if_upgrade(
         return Ok(Box::new(socket));
     }
     let has_users = context.services.serving().is_ok_and(|serving| serving.users.exist());
-    #[expect(clippy::result_large_err, reason = "the library's type")]
     let check_origin = |request: &Request, response: Response| {
         if has_users || request.headers().get_all(ORIGIN).iter().all(|origin| is_loopback(origin.as_bytes()))
         {
