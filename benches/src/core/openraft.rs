@@ -1,9 +1,9 @@
 //! openraft: its tasks share one thread, entries are handed over together, payloads are shared buffers. Logs and snapshots are in
-//! memory; a snapshot holds nothing, because nobody here ever needs one.
+//! memory, and snapshots are empty, because no follower falls behind.
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    io::Cursor,
+    fmt, io,
     ops::{Bound, RangeBounds},
     sync::{
         Arc, Mutex, OnceLock,
@@ -13,16 +13,16 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt as _};
 use openraft::{
-    BasicNode, Config, EntryPayload, LogId, LogState, RaftLogReader, RaftSnapshotBuilder, ServerState,
-    Snapshot, SnapshotMeta, SnapshotPolicy, StorageError, StoredMembership, Vote,
-    error::{InstallSnapshotError, RPCError, RaftError, RemoteError},
-    network::{RPCOption, RaftNetwork, RaftNetworkFactory},
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-        VoteRequest, VoteResponse,
-    },
-    storage::{LogFlushed, RaftLogStorage, RaftStateMachine},
+    BasicNode, Config, EntryPayload, LogState, RaftLogReader, RaftSnapshotBuilder, ServerState, Snapshot,
+    SnapshotMeta, SnapshotPolicy, StoredMembership,
+    alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf},
+    async_runtime::WatchReceiver as _,
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{RPCOption, RaftNetworkFactory, v2::RaftNetworkV2},
+    raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse, WriteOption},
+    storage::{EntryResponder, IOFlushed, RaftLogStorage, RaftStateMachine},
 };
 use tokio::runtime::Runtime;
 
@@ -31,14 +31,25 @@ use super::{
     payloads::{Payloads, look},
 };
 
-openraft::declare_raft_types!(Types: D = Bytes, R = ());
+openraft::declare_raft_types!(Types: D = Command, R = ());
 
-type Node = openraft::Raft<Types>;
-type Entry = openraft::Entry<Types>;
-type Answer<T> = Result<T, StorageError<u64>>;
+/// A payload with the `Display` that openraft requires.
+#[derive(Clone, Debug)]
+struct Command(Bytes);
 
-/// Longer than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(10);
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
+type Node = openraft::Raft<Types, Machine>;
+type Entry = EntryOf<Types>;
+type LogId = LogIdOf<Types>;
+type Vote = VoteOf<Types>;
+
+/// Longer than an election or a round of replication takes.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct OpenRaft {
     runtime: Runtime,
@@ -71,7 +82,7 @@ impl OpenRaft {
             let members: BTreeMap<u64, BasicNode> = (0..nodes).map(|id| (id, BasicNode::default())).collect();
             let first = all.get_or_init(|| group)[0].clone();
             first.initialize(members).await.expect("all are new");
-            let waiting = first.wait(Some(PATIENCE));
+            let waiting = first.wait(Some(TIMEOUT));
             waiting.state(ServerState::Leader, "nobody else stands").await.expect("all vote");
         });
         Self { runtime, nodes: all, sums }
@@ -86,12 +97,11 @@ impl Group for OpenRaft {
     fn commit(&mut self, payloads: &Payloads) {
         let leader = &self.nodes()[0];
         self.runtime.block_on(async {
-            let mut answers = Vec::with_capacity(payloads.len() as usize);
-            for payload in payloads.each() {
-                answers.push(leader.client_write_ff(payload).await.expect("the leader lives"));
-            }
-            for answer in answers {
-                answer.await.expect("the leader lives").expect("it leads on");
+            let replies =
+                leader.client_write_many(payloads.each().map(Command), WriteOption::default()).await;
+            let mut replies = replies.expect("the leader runs");
+            while let Some(reply) = replies.try_next().await.expect("the leader runs") {
+                reply.expect("the leader does not change");
             }
         });
     }
@@ -99,10 +109,10 @@ impl Group for OpenRaft {
     fn finish(&mut self) -> Vec<u64> {
         self.runtime.block_on(async {
             let leader = &self.nodes()[0];
-            let last = leader.metrics().borrow().last_log_index;
+            let last = leader.metrics().borrow_watched().last_log_index;
             leader.trigger().heartbeat().await.expect("the leader lives");
             for node in self.nodes() {
-                let waiting = node.wait(Some(PATIENCE));
+                let waiting = node.wait(Some(TIMEOUT));
                 waiting.applied_index_at_least(last, "the heartbeat told").await.expect("all keep up");
             }
         });
@@ -113,49 +123,51 @@ impl Group for OpenRaft {
 #[derive(Clone)]
 struct Network(Arc<OnceLock<Vec<Node>>>);
 
-struct Connection {
-    to: u64,
-    node: Node,
-}
-
-type Sent<T, E = RaftError<u64>> = Result<T, RPCError<u64, BasicNode, E>>;
+struct Connection(Node);
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, to: u64, _: &BasicNode) -> Connection {
         let nodes = self.0.get().expect("nobody speaks before all are there");
-        let node = nodes[usize::try_from(to).expect("a handful of replicas")].clone();
-        Connection { to, node }
+        Connection(nodes[usize::try_from(to).expect("a handful of replicas")].clone())
     }
 }
 
-impl RaftNetwork<Types> for Connection {
+impl RaftNetworkV2<Types> for Connection {
+    type SnapshotData = ();
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Sent<AppendEntriesResponse<u64>> {
-        self.node.append_entries(request).await.map_err(|error| RemoteError::new(self.to, error).into())
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        self.0.append_entries(request).await.map_err(|error| Unreachable::new(&error).into())
     }
 
-    async fn install_snapshot(
+    async fn full_snapshot(
         &mut self,
-        _: InstallSnapshotRequest<Types>,
+        _: Vote,
+        _: SnapshotOf<Types, ()>,
+        _: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Sent<InstallSnapshotResponse<u64>, RaftError<u64, InstallSnapshotError>> {
-        unreachable!("all keep up")
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        unreachable!("no follower falls behind")
     }
 
-    async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Sent<VoteResponse<u64>> {
-        self.node.vote(request).await.map_err(|error| RemoteError::new(self.to, error).into())
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.0.vote(request).await.map_err(|error| Unreachable::new(&error).into())
     }
 }
 
 #[derive(Default)]
 struct Entries {
-    vote: Option<Vote<u64>>,
-    purged: Option<LogId<u64>>,
+    vote: Option<Vote>,
+    purged: Option<LogId>,
     kept: VecDeque<Entry>,
 }
 
@@ -177,7 +189,11 @@ impl Log {
 }
 
 impl RaftLogReader<Types> for Log {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Send>(&mut self, range: R) -> Answer<Vec<Entry>> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.with(|entries| entries.vote))
+    }
+
+    async fn try_get_log_entries<R: RangeBounds<u64> + Send>(&mut self, range: R) -> io::Result<Vec<Entry>> {
         Ok(self.with(|entries| {
             let first = match range.start_bound() {
                 Bound::Included(&first) => entries.place(first),
@@ -197,7 +213,7 @@ impl RaftLogReader<Types> for Log {
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Answer<LogState<Types>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         Ok(self.with(|entries| LogState {
             last_purged_log_id: entries.purged,
             last_log_id: entries.kept.back().map(|entry| entry.log_id).or(entries.purged),
@@ -208,31 +224,27 @@ impl RaftLogStorage<Types> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Answer<()> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.with(|entries| entries.vote = Some(*vote));
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Answer<Option<Vote<u64>>> {
-        Ok(self.with(|entries| entries.vote))
-    }
-
-    async fn append<I>(&mut self, new: I, written: LogFlushed<Types>) -> Answer<()>
+    async fn append<I>(&mut self, new: I, written: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
         self.with(|entries| entries.kept.extend(new));
-        written.log_io_completed(Ok(()));
+        written.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<u64>) -> Answer<()> {
-        self.with(|entries| entries.kept.truncate(entries.place(from.index)));
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.with(|entries| entries.kept.truncate(last.map_or(0, |last| entries.place(last.index + 1))));
         Ok(())
     }
 
-    async fn purge(&mut self, to: LogId<u64>) -> Answer<()> {
+    async fn purge(&mut self, to: LogId) -> io::Result<()> {
         self.with(|entries| {
             let end = entries.place(to.index + 1);
             entries.kept.drain(..end);
@@ -244,67 +256,59 @@ impl RaftLogStorage<Types> for Log {
 
 #[derive(Clone, Default)]
 struct Machine {
-    applied: Option<LogId<u64>>,
-    members: StoredMembership<u64, BasicNode>,
+    applied: Option<LogId>,
+    members: StoredMembershipOf<Types>,
     sum: Arc<AtomicU64>,
 }
 
 impl RaftSnapshotBuilder<Types> for Machine {
-    async fn build_snapshot(&mut self) -> Answer<Snapshot<Types>> {
-        let meta = SnapshotMeta {
-            last_log_id: self.applied,
-            last_membership: self.members.clone(),
-            snapshot_id: format!("{:?}", self.applied),
-        };
-        Ok(Snapshot { meta, snapshot: Box::default() })
+    type SnapshotData = ();
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, ()>> {
+        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.members.clone() };
+        Ok(Snapshot { meta, snapshot: () })
     }
 }
 
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = ();
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Answer<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembershipOf<Types>)> {
         Ok((self.applied, self.members.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Answer<Vec<()>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + Send,
-        I::IntoIter: Send,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        let (mut answers, mut sum) = (Vec::new(), 0);
-        for entry in entries {
+        let mut sum = 0;
+        while let Some((entry, responder)) = entries.try_next().await? {
             self.applied = Some(entry.log_id);
             match entry.payload {
-                EntryPayload::Normal(payload) => sum += look(&payload),
+                EntryPayload::Normal(Command(payload)) => sum += look(&payload),
                 EntryPayload::Membership(members) => {
                     self.members = StoredMembership::new(Some(entry.log_id), members);
                 }
                 EntryPayload::Blank => {}
             }
-            answers.push(());
+            if let Some(responder) = responder {
+                responder.send(());
+            }
         }
         self.sum.fetch_add(sum, Ordering::Relaxed);
-        Ok(answers)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Answer<Box<Cursor<Vec<u8>>>> {
-        unreachable!("all keep up")
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<Types>, (): ()) -> io::Result<()> {
+        unreachable!("no follower falls behind")
     }
 
-    async fn install_snapshot(
-        &mut self,
-        _: &SnapshotMeta<u64, BasicNode>,
-        _: Box<Cursor<Vec<u8>>>,
-    ) -> Answer<()> {
-        unreachable!("all keep up")
-    }
-
-    async fn get_current_snapshot(&mut self) -> Answer<Option<Snapshot<Types>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types, ()>>> {
         Ok(None)
     }
 }
