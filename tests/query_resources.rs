@@ -455,21 +455,9 @@ macro_rules! delegate {
     )*};
 }
 
-impl Graph for Store {
-    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
-        Some(self.probe.clone())
-    }
-
+impl GraphReads for Store {
     fn projection(&self) -> Option<Arc<Projection>> {
         self.projection.clone()
-    }
-
-    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
-        Some(self.files.clone()?)
-    }
-
-    fn pool(&self) -> Pool {
-        self.pool.clone()
     }
 
     async fn scan_nodes(
@@ -502,5 +490,25 @@ impl Graph for Store {
         delete_node(id: NodeId) -> ();
         schema() -> Schema;
         change_schema(change: SchemaChange) -> bool;
+    }
+}
+
+impl GraphWrites for Store {}
+
+impl GraphSchema for Store {}
+
+impl GraphAdministration for Store {}
+
+impl GraphHost for Store {
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(self.probe.clone())
+    }
+
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        Some(self.files.clone()?)
+    }
+
+    fn pool(&self) -> Pool {
+        self.pool.clone()
     }
 }

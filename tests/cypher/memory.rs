@@ -8,7 +8,7 @@ use std::{
 };
 
 use kotoba_db_cluster::query::{
-    Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, Hop, IndexKey, Map, MemoryGraph, Node,
+    Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, IndexKey, Map, MemoryGraph, Node,
     NodeFilter, NodeId, Page, Projection, ProjectionEditor, Relationship, RelationshipId, Scanned, Schema,
     SchemaChange, SearchIndex, Statement, Value, tck::Scene,
 };
@@ -211,7 +211,7 @@ impl Transaction {
     }
 }
 
-impl Graph for Transaction {
+impl GraphReads for Transaction {
     /// It also has the writes of earlier statements.
     fn projection(&self) -> Option<Arc<Projection>> {
         let projected = self.conditions.projection.filter(|_| self.pending_deletes.is_empty())?;
@@ -264,35 +264,6 @@ impl Graph for Transaction {
         })
     }
 
-    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
-        Some(&mut self.pending_deletes)
-    }
-
-    /// Lets `IN TRANSACTIONS` run. Unlike a cluster, this keeps no batch of a statement that fails.
-    async fn commit_batch(&mut self) -> Result<bool, Failure> {
-        self.check_deletes()?;
-        self.before_batch = Some(self.graph.clone());
-        Ok(true)
-    }
-
-    async fn roll_back_batch(&mut self) -> Result<(), Failure> {
-        self.graph = self.before_batch.clone().unwrap();
-        self.pending_deletes.clear();
-        Ok(())
-    }
-
-    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
-        self.graph.search_indexes()
-    }
-
-    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
-        self.graph.create_search_index(index, if_missing).await
-    }
-
-    async fn schema(&mut self) -> Result<Schema, Failure> {
-        Ok(Schema { finds_any_value: self.conditions.finds_any_value, ..self.graph.schema().await? })
-    }
-
     async fn scan_nodes(
         &mut self,
         filter: &NodeFilter,
@@ -343,6 +314,25 @@ impl Graph for Transaction {
     ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
         self.graph.relationships(ids).await
     }
+}
+
+impl GraphWrites for Transaction {
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        Some(&mut self.pending_deletes)
+    }
+
+    /// Lets `IN TRANSACTIONS` run. Unlike a cluster, this keeps no batch of a statement that fails.
+    async fn commit_batch(&mut self) -> Result<bool, Failure> {
+        self.check_deletes()?;
+        self.before_batch = Some(self.graph.clone());
+        Ok(true)
+    }
+
+    async fn roll_back_batch(&mut self) -> Result<(), Failure> {
+        self.graph = self.before_batch.clone().unwrap();
+        self.pending_deletes.clear();
+        Ok(())
+    }
 
     async fn create_node(
         &mut self,
@@ -377,8 +367,26 @@ impl Graph for Transaction {
     async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
         self.graph.delete_node(id).await
     }
+}
+
+impl GraphSchema for Transaction {
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        self.graph.search_indexes()
+    }
+
+    async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
+        self.graph.create_search_index(index, if_missing).await
+    }
+
+    async fn schema(&mut self) -> Result<Schema, Failure> {
+        Ok(Schema { finds_any_value: self.conditions.finds_any_value, ..self.graph.schema().await? })
+    }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         self.graph.change_schema(change).await
     }
 }
+
+impl GraphAdministration for Transaction {}
+
+impl GraphHost for Transaction {}

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kotoba_db_cluster::query::{
-    Expansion, Failure, Fragment, Graph, Hop, Map, MemoryGraph, Monitor, Node, NodeFilter, NodeId, Page,
+    Expansion, Failure, Fragment, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Map, MemoryGraph, Monitor, Node, NodeFilter, NodeId, Page,
     Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange,
 };
 
@@ -50,15 +50,7 @@ impl MeteredGraph {
     }
 }
 
-impl Graph for MeteredGraph {
-    fn pool(&self) -> Pool {
-        self.pool.clone()
-    }
-
-    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
-        Some(self.budget.clone())
-    }
-
+impl GraphReads for MeteredGraph {
     fn is_spread(&self) -> bool {
         self.layout == Layout::Distributed
     }
@@ -76,10 +68,6 @@ impl Graph for MeteredGraph {
             .expect("another node can compile the fragment");
         // The statement applies the fragment itself, under its own monitor.
         Ok(Scanned { rows: Vec::new(), nodes: page.items, resume: page.resume })
-    }
-
-    async fn commit_batch(&mut self) -> Result<bool, Failure> {
-        self.budget.spend(Budget::WRITE).map(|()| true)
     }
 
     async fn scan_nodes(
@@ -112,9 +100,11 @@ impl Graph for MeteredGraph {
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
         self.inner.expand(expansion, after).await
     }
+}
 
-    async fn schema(&mut self) -> Result<Schema, Failure> {
-        self.inner.schema().await
+impl GraphWrites for MeteredGraph {
+    async fn commit_batch(&mut self) -> Result<bool, Failure> {
+        self.budget.spend(Budget::WRITE).map(|()| true)
     }
 
     async fn create_node(
@@ -150,8 +140,26 @@ impl Graph for MeteredGraph {
     async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
         self.write()?.delete_node(id).await
     }
+}
+
+impl GraphSchema for MeteredGraph {
+    async fn schema(&mut self) -> Result<Schema, Failure> {
+        self.inner.schema().await
+    }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         self.write()?.change_schema(change).await
+    }
+}
+
+impl GraphAdministration for MeteredGraph {}
+
+impl GraphHost for MeteredGraph {
+    fn pool(&self) -> Pool {
+        self.pool.clone()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(self.budget.clone())
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use kotoba_error::ErrorCode;
 use kotoba_query::{
-    BoxFuture, EntityKind, EntityRef, Error, Expansion, Failure, Graph, Hop, IndexKey, Map, Monitor, Node,
+    BoxFuture, EntityKind, EntityRef, Error, Expansion, Failure, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, IndexKey, Map, Monitor, Node,
     NodeFilter, NodeId, Page, Pool, PreciseGraph, PreciseRead, Projection, Read, Relationship,
     RelationshipId, RelationshipsBetween, Schema, SchemaChange, SearchIndex, Unread, Value, scan_for_ids,
     search::SearchView,
@@ -31,7 +31,7 @@ impl Transaction {
     }
 }
 
-impl Graph for Transaction {
+impl GraphReads for Transaction {
     async fn scan_nodes(
         &mut self,
         filter: &NodeFilter,
@@ -75,23 +75,6 @@ impl Graph for Transaction {
 
     fn record_read(&mut self, read: Read) {
         self.record_projected(read);
-    }
-
-    fn pool(&self) -> Pool {
-        self.supervisor.pool().clone()
-    }
-
-    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
-        Some(self.supervisor.clone())
-    }
-
-    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
-        Some(self.write_set.pending_deletes_mut())
-    }
-
-    fn expect_changes(&mut self) {
-        self.expect_writes();
-        self.snapshot().pin().inspect(|pin| pin.mark_writer());
     }
 
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
@@ -172,6 +155,21 @@ impl Graph for Transaction {
         }
     }
 
+    fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
+        (!self.is_read_only() && self.reads.has_conflict_keys()).then_some(self)
+    }
+}
+
+impl GraphWrites for Transaction {
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        Some(self.write_set.pending_deletes_mut())
+    }
+
+    fn expect_changes(&mut self) {
+        self.expect_writes();
+        self.snapshot().pin().inspect(|pin| pin.mark_writer());
+    }
+
     async fn create_node(
         &mut self,
         labels: BTreeSet<Arc<str>>,
@@ -221,7 +219,9 @@ impl Graph for Transaction {
         self.write_set.delete_node(id);
         self.write_set.check("DELETE")
     }
+}
 
+impl GraphSchema for Transaction {
     async fn schema(&mut self) -> Result<Schema, Failure> {
         let indexes = self.environment.indexes().map_err(failure)?;
         Ok(Schema { indexes, finds_any_value: true, ..Schema::default() })
@@ -240,12 +240,20 @@ impl Graph for Transaction {
         Ok(self.view_of(index).await.inspect(|_| self.record_index(index)))
     }
 
-    fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
-        (!self.is_read_only() && self.reads.has_conflict_keys()).then_some(self)
-    }
-
     async fn change_schema(&mut self, _change: SchemaChange) -> Result<bool, Failure> {
         Err(Failure { code: Error::SEMANTIC, message: "Only a node can change the schema".into() })
+    }
+}
+
+impl GraphAdministration for Transaction {}
+
+impl GraphHost for Transaction {
+    fn pool(&self) -> Pool {
+        self.supervisor.pool().clone()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        Some(self.supervisor.clone())
     }
 }
 

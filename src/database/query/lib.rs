@@ -84,7 +84,7 @@ pub use self::{
     eval::equal as is_equal,
     fragment::{Fragment, Scanned},
     graph::{
-        Counted, Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Read, Schema,
+        Counted, Direction, Expansion, Failure, Graph, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Index, NodeFilter, Page, Read, Schema,
         SchemaChange, Unread,
     },
     memory::MemoryGraph,

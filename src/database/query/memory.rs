@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     eval::equal,
-    graph::{Direction, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Schema, SchemaChange},
+    graph::{Direction, Expansion, Failure, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Index, NodeFilter, Page, Schema, SchemaChange},
     search::SearchIndex,
     value::{Map, Node, NodeId, Relationship, RelationshipId},
 };
@@ -112,7 +112,7 @@ fn position(resume: &[u8]) -> Option<(usize, Option<RelationshipId>)> {
     Some((from, Some(RelationshipId(relationship.try_into().ok()?))))
 }
 
-impl Graph for MemoryGraph {
+impl GraphReads for MemoryGraph {
     async fn scan_nodes(
         &mut self,
         filter: &NodeFilter,
@@ -173,7 +173,9 @@ impl Graph for MemoryGraph {
         }
         Ok(Page { items: hops, resume: None })
     }
+}
 
+impl GraphWrites for MemoryGraph {
     async fn create_node(
         &mut self,
         labels: BTreeSet<Arc<str>>,
@@ -225,7 +227,9 @@ impl Graph for MemoryGraph {
         self.ends.remove(&id);
         Ok(())
     }
+}
 
+impl GraphSchema for MemoryGraph {
     async fn schema(&mut self) -> Result<Schema, Failure> {
         let nodes = self.nodes.values().flat_map(|node| node.properties.keys());
         let relationships = self.relationships.values().flat_map(|found| found.properties.keys());
@@ -271,3 +275,7 @@ impl Graph for MemoryGraph {
         }
     }
 }
+
+impl GraphAdministration for MemoryGraph {}
+
+impl GraphHost for MemoryGraph {}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kotoba_base::hashed::HashMap;
 
 use super::{
-    graph::{Failure, Graph, NodeFilter},
+    graph::{Failure, GraphReads, NodeFilter},
     projection::{DenseId, EntityKind, Projection},
     value::{NodeId, Relationship, Value},
 };
@@ -111,8 +111,8 @@ pub fn derived_id(identity: &[u8; 32]) -> i64 {
     (u64::from_be_bytes(std::array::from_fn(|place| identity[place])) >> 1).cast_signed()
 }
 
-/// Like [`Graph::seek_numeric_ids`], by a scan.
-pub async fn scan_for_ids<G: Graph + ?Sized>(
+/// Like [`GraphReads::seek_numeric_ids`], by a scan.
+pub async fn scan_for_ids<G: GraphReads + ?Sized>(
     graph: &mut G,
     kind: EntityKind,
     ids: &[i64],

@@ -16,7 +16,7 @@ pub(super) const TERMINATE: &str = "dbms.transactions.terminate";
 /// `SHOW TRANSACTIONS` without `YIELD` returns this many of its columns.
 pub(super) const DEFAULT_COLUMNS: usize = 10;
 
-/// An open transaction, as [`Graph::transactions`](crate::Graph::transactions) reports it.
+/// An open transaction, as [`GraphAdministration::transactions`](crate::GraphAdministration::transactions) reports it.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct TransactionInfo {
@@ -48,7 +48,7 @@ pub struct TransactionInfo {
     pub memory_bytes: u64,
 }
 
-/// The outcome of [`Graph::terminate_transactions`](crate::Graph::terminate_transactions) for one id.
+/// The outcome of [`GraphAdministration::terminate_transactions`](crate::GraphAdministration::terminate_transactions) for one id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Termination {
     /// The transaction's user, if the transaction was found.

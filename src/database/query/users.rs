@@ -23,7 +23,7 @@ pub enum Privilege {
     Administration,
 }
 
-/// A user, as [`Graph::users`](super::Graph::users) reports it.
+/// A user, as [`GraphAdministration::users`](super::GraphAdministration::users) reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserInfo {
     /// Empty for a client that has not logged on as a user.

@@ -10,7 +10,7 @@ use std::{
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::mvcc::Identity;
 use kotoba_query::{
-    Benefit, EntityKind, Graph as _, Index, IndexKey, Key, Node, NodeFilter, Projection, Relationship,
+    Benefit, EntityKind, GraphReads as _, Index, IndexKey, Key, Node, NodeFilter, Projection, Relationship,
     RelationshipId,
 };
 

@@ -101,7 +101,7 @@ impl Stage {
 }
 
 impl DynContext<'_> {
-    /// Like [`Graph::seek_numeric_ids`](crate::Graph::seek_numeric_ids). A statement that only reads uses the projection, once that has its index.
+    /// Like [`GraphReads::seek_numeric_ids`](crate::GraphReads::seek_numeric_ids). A statement that only reads uses the projection, once that has its index.
     pub(crate) async fn entities_with_ids(
         &mut self,
         kind: EntityKind,

@@ -1,17 +1,70 @@
-//! What procedures need beyond their transaction: named graphs, threads, a clock, and transactions of their own.
+//! What statements and procedures need beyond their transaction: memory, files, named graphs, threads, a clock, and transactions of
+//! their own.
 
 use std::{sync::Arc, time::Duration};
 
 use kotoba_algorithms::Executor;
 
-use super::{BoxFuture, Failure, Graph};
+use super::{BoxFuture, Failure, Graph, Page};
 use crate::{
-    Context, Error, Map,
+    Context, CsvFiles, Error, GraphProcedure, Map, Monitor, Pool, TemporaryFiles, Value,
     executor::{DynContext, ExecutionContext, Run},
     gds::{CachedGraph, CatalogChange, CatalogView, JobInfo},
     meter::Meter,
     procedures::values::failed,
 };
+
+/// What the node around a [`Graph`] provides to a statement: memory, files, a timer and procedures.
+pub trait GraphHost: Send {
+    /// The memory that a statement shares with others.
+    fn pool(&self) -> Pool {
+        Pool::new(usize::MAX)
+    }
+
+    /// The supervisor of the statement that begins now, if it has one.
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        None
+    }
+
+    /// Where a statement may put rows that do not fit in its memory. Without, it is refused.
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        None
+    }
+
+    /// What `LOAD CSV` reads. Without, it is refused.
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        None
+    }
+
+    /// Sleeps, for `apoc.util.sleep`.
+    fn sleep(&mut self, _duration: Duration) -> impl Future<Output = Result<(), Failure>> + Send {
+        let message = "This graph has no timer: leave out apoc.util.sleep".to_owned();
+        async { Err(Failure { code: Error::PROCEDURE_FAILED, message }) }
+    }
+
+    /// The services that procedures need beyond the transaction, if it runs on a node.
+    #[doc(hidden)]
+    fn procedure_host(&mut self) -> Option<&mut dyn ProcedureHost> {
+        None
+    }
+
+    /// A page of the rows of a procedure about history.
+    #[doc(hidden)]
+    fn call_procedure(
+        &mut self,
+        _procedure: GraphProcedure,
+        _arguments: &[Value],
+        _after: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Page<Vec<Value>>, Failure>> + Send {
+        async { Err(Failure::no_history()) }
+    }
+
+    /// The notifications that the statement's reads and calls have caused.
+    #[doc(hidden)]
+    fn take_notifications(&mut self) -> Vec<crate::Notification> {
+        Vec::new()
+    }
+}
 
 /// The services of the node that runs a transaction.
 #[expect(missing_docs, reason = "not a part of the public API")]

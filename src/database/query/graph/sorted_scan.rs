@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{Failure, Graph, NodeFilter, Page};
+use super::{Failure, GraphReads, NodeFilter, Page};
 use crate::value::Node;
 
 /// The `count` nodes with the least identities after `after`, which is an identity too.
-pub(super) async fn select_page<G: Graph + ?Sized>(
+pub(super) async fn select_page<G: GraphReads + ?Sized>(
     graph: &mut G,
     filter: &NodeFilter,
     after: Option<&[u8]>,

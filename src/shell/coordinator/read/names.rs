@@ -8,7 +8,7 @@ use kotoba_isolation::{
     Environment,
     reader::{Blocks, PartitionRead},
 };
-use kotoba_query::{Counted, Graph, NameKind};
+use kotoba_query::{Counted, GraphReads as _, NameKind};
 use kotoba_runtime::MutexExt as _;
 
 use crate::{Transaction, supervision::activity::Protocol};
@@ -26,7 +26,7 @@ impl KnownLabels {
 }
 
 impl Transaction {
-    /// Like [`Graph::knows_name`](kotoba_query::Graph::knows_name). It adds nothing to the read set.
+    /// Like [`GraphReads::knows_name`](kotoba_query::GraphReads::knows_name). It adds nothing to the read set.
     ///
     /// The projection knows all three kinds. The store has an index of labels only, and the others are not worth a scan.
     pub(crate) async fn is_name_used(&mut self, kind: NameKind, name: &Arc<str>) -> Option<bool> {

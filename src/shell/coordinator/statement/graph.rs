@@ -9,7 +9,7 @@ use kotoba_isolation::{
 };
 use kotoba_node::probe::{self, Event};
 use kotoba_query::{
-    Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, GraphProcedure,
+    Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, GraphProcedure,
     Hop, Index, IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, PreciseGraph,
     Projection, Read, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex,
     TemporaryFiles, Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value,
@@ -81,7 +81,7 @@ impl Transaction {
     }
 }
 
-impl Graph for Transaction {
+impl GraphReads for Transaction {
     async fn scan_nodes(
         &mut self,
         filter: &NodeFilter,
@@ -113,22 +113,6 @@ impl Graph for Transaction {
 
     fn record_read(&mut self, read: Read) {
         self.core.record_read(read);
-    }
-
-    fn pool(&self) -> Pool {
-        self.core.pool()
-    }
-
-    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
-        self.core.monitor()
-    }
-
-    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
-        self.core.pending_deletes()
-    }
-
-    fn expect_changes(&mut self) {
-        self.core.expect_changes();
     }
 
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
@@ -191,68 +175,8 @@ impl Graph for Transaction {
         self.core.expand_without(expansion, unread, after).await
     }
 
-    async fn create_node(
-        &mut self,
-        labels: BTreeSet<Arc<str>>,
-        properties: Map,
-    ) -> Result<Arc<Node>, Failure> {
-        self.core.create_node(labels, properties).await
-    }
-
-    async fn create_relationship(
-        &mut self,
-        kind: Arc<str>,
-        start: NodeId,
-        end: NodeId,
-        properties: Map,
-    ) -> Result<Arc<Relationship>, Failure> {
-        self.core.create_relationship(kind, start, end, properties).await
-    }
-
-    async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
-        self.core.set_node(node).await
-    }
-
-    async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
-        self.core.set_relationship(relationship).await
-    }
-
-    fn expect_deletion(&mut self, relationship: &Relationship) {
-        self.core.expect_deletion(relationship);
-    }
-
-    async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
-        self.core.delete_relationship(id).await
-    }
-
-    async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
-        self.core.delete_node(id).await
-    }
-
-    async fn schema(&mut self) -> Result<Schema, Failure> {
-        let schema = self.core.schema().await?;
-        self.with_own_changes(schema)
-    }
-
-    async fn contents(&mut self) -> Result<Schema, Failure> {
-        let schema = self.core.contents().await?;
-        self.with_own_changes(schema)
-    }
-
-    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
-        Ok(self.catalogue()?.search_indexes)
-    }
-
-    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
-        if self.is_committed(index) { self.core.search_view(index).await } else { Ok(None) }
-    }
-
     fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
         self.core.precise()
-    }
-
-    fn procedure_host(&mut self) -> Option<&mut dyn kotoba_query::ProcedureHost> {
-        Some(self)
     }
 
     fn is_spread(&self) -> bool {
@@ -296,30 +220,61 @@ impl Graph for Transaction {
             .map(NoProjection::reason)
     }
 
-    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
-        self.manager.files.temporary.clone()
-    }
-
-    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
-        self.manager.files.csv.clone()
-    }
-
     async fn knows_name(&mut self, kind: NameKind, name: &Arc<str>) -> Option<bool> {
         self.is_name_used(kind, name).await
     }
 
-    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
-        Ok(self.manager.list(&self.activity.client.login).await)
+    async fn read_as_of(&mut self, point: &Value) -> Result<(), Failure> {
+        let point = self.manager.point_in_time(point).map_err(failure)?;
+        Box::pin(self.begin_historical_read(point)).await.map_err(failure)
+    }
+}
+
+impl GraphWrites for Transaction {
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        self.core.pending_deletes()
     }
 
-    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
-        self.activity.begin_effect()?;
-        Ok(self.manager.terminate(ids, &self.activity.client.login).await)
+    fn expect_changes(&mut self) {
+        self.core.expect_changes();
     }
 
-    async fn sleep(&mut self, duration: Duration) -> Result<(), Failure> {
-        sleep_until(tokio::time::Instant::now().checked_add(duration)).await;
-        Ok(())
+    async fn create_node(
+        &mut self,
+        labels: BTreeSet<Arc<str>>,
+        properties: Map,
+    ) -> Result<Arc<Node>, Failure> {
+        self.core.create_node(labels, properties).await
+    }
+
+    async fn create_relationship(
+        &mut self,
+        kind: Arc<str>,
+        start: NodeId,
+        end: NodeId,
+        properties: Map,
+    ) -> Result<Arc<Relationship>, Failure> {
+        self.core.create_relationship(kind, start, end, properties).await
+    }
+
+    async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
+        self.core.set_node(node).await
+    }
+
+    async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
+        self.core.set_relationship(relationship).await
+    }
+
+    fn expect_deletion(&mut self, relationship: &Relationship) {
+        self.core.expect_deletion(relationship);
+    }
+
+    async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
+        self.core.delete_relationship(id).await
+    }
+
+    async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
+        self.core.delete_node(id).await
     }
 
     async fn end_changes(&mut self) -> Result<(), Failure> {
@@ -351,6 +306,26 @@ impl Graph for Transaction {
             self.input = Some(other);
         }
     }
+}
+
+impl GraphSchema for Transaction {
+    async fn schema(&mut self) -> Result<Schema, Failure> {
+        let schema = self.core.schema().await?;
+        self.with_own_changes(schema)
+    }
+
+    async fn contents(&mut self) -> Result<Schema, Failure> {
+        let schema = self.core.contents().await?;
+        self.with_own_changes(schema)
+    }
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        Ok(self.catalogue()?.search_indexes)
+    }
+
+    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
+        if self.is_committed(index) { self.core.search_view(index).await } else { Ok(None) }
+    }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         self.defer_schema_change(EntityKind::Node, change)
@@ -376,23 +351,16 @@ impl Graph for Transaction {
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
         self.defer_search_index(index, if_missing)
     }
+}
 
-    async fn read_as_of(&mut self, point: &Value) -> Result<(), Failure> {
-        let point = self.manager.point_in_time(point).map_err(failure)?;
-        Box::pin(self.begin_historical_read(point)).await.map_err(failure)
+impl GraphAdministration for Transaction {
+    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
+        Ok(self.manager.list(&self.activity.client.login).await)
     }
 
-    async fn call_procedure(
-        &mut self,
-        procedure: GraphProcedure,
-        arguments: &[Value],
-        after: Option<&[u8]>,
-    ) -> Result<Page<Vec<Value>>, Failure> {
-        Box::pin(self.call_graph_procedure(procedure, arguments, after)).await.map_err(read_failure)
-    }
-
-    fn take_notifications(&mut self) -> Vec<kotoba_query::Notification> {
-        self.effects.as_mut().map(|effects| std::mem::take(&mut effects.notifications)).unwrap_or_default()
+    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        self.activity.begin_effect()?;
+        Ok(self.manager.terminate(ids, &self.activity.client.login).await)
     }
 
     fn current_user(&self) -> Result<UserInfo, Failure> {
@@ -448,5 +416,45 @@ impl Graph for Transaction {
         Box::pin(databases.defer_user_command(&login, self.begin_administration()?, command))
             .await
             .map_err(failure)
+    }
+}
+
+impl GraphHost for Transaction {
+    fn pool(&self) -> Pool {
+        self.core.pool()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        self.core.monitor()
+    }
+
+    fn procedure_host(&mut self) -> Option<&mut dyn kotoba_query::ProcedureHost> {
+        Some(self)
+    }
+
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        self.manager.files.temporary.clone()
+    }
+
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        self.manager.files.csv.clone()
+    }
+
+    async fn sleep(&mut self, duration: Duration) -> Result<(), Failure> {
+        sleep_until(tokio::time::Instant::now().checked_add(duration)).await;
+        Ok(())
+    }
+
+    async fn call_procedure(
+        &mut self,
+        procedure: GraphProcedure,
+        arguments: &[Value],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Vec<Value>>, Failure> {
+        Box::pin(self.call_graph_procedure(procedure, arguments, after)).await.map_err(read_failure)
+    }
+
+    fn take_notifications(&mut self) -> Vec<kotoba_query::Notification> {
+        self.effects.as_mut().map(|effects| std::mem::take(&mut effects.notifications)).unwrap_or_default()
     }
 }

@@ -11,7 +11,7 @@ use std::{
 
 use kotoba_db_cluster_search::{IndexDirectory, IndexWriter, open};
 use kotoba_query::{
-    Analyzer, Context, Error, Expansion, Failure, Graph, Hop, Map, MemoryGraph, Node, NodeFilter, NodeId,
+    Analyzer, Context, Error, Expansion, Failure, Graph, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Map, MemoryGraph, Node, NodeFilter, NodeId,
     Page, Relationship, RelationshipId, Schema, SchemaChange, SearchIndex, SearchKind, Statement, Value,
     search::{EntityKey, SearchView, Terms},
 };
@@ -144,15 +144,7 @@ macro_rules! delegate {
     )*};
 }
 
-impl Graph for IndexedGraph {
-    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
-        self.graph.search_indexes()
-    }
-
-    async fn search_view(&mut self, _: &SearchIndex) -> Result<Option<SearchView>, Failure> {
-        Ok(Some(SearchView { reader: self.writer.commit(1).unwrap(), changed: Vec::new() }))
-    }
-
+impl GraphReads for IndexedGraph {
     async fn scan_nodes(&mut self, _: &NodeFilter, _: Option<&[u8]>) -> Result<Page<Arc<Node>>, Failure> {
         panic!("a search has not used the index")
     }
@@ -172,3 +164,19 @@ impl Graph for IndexedGraph {
         change_schema(change: SchemaChange) -> bool;
     }
 }
+
+impl GraphWrites for IndexedGraph {}
+
+impl GraphSchema for IndexedGraph {
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        self.graph.search_indexes()
+    }
+
+    async fn search_view(&mut self, _: &SearchIndex) -> Result<Option<SearchView>, Failure> {
+        Ok(Some(SearchView { reader: self.writer.commit(1).unwrap(), changed: Vec::new() }))
+    }
+}
+
+impl GraphAdministration for IndexedGraph {}
+
+impl GraphHost for IndexedGraph {}

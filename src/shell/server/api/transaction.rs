@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use kotoba_coordinator as txn;
 use kotoba_node::users::Login;
 use kotoba_query::{
-    Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, Graph, Hop, Index, Map, Monitor,
+    Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Index, Map, Monitor,
     Node, NodeFilter, NodeId, Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange,
     SearchIndex, TemporaryFiles, Termination, TransactionInfo, Value, search::SearchView,
 };
@@ -22,7 +22,8 @@ use super::{Database, cluster::KotobaCluster};
 pub type Parameters = kotoba_query::Map;
 
 /// An open transaction, whose statements take effect atomically. It reads its own writes and one snapshot, which includes everything
-/// acknowledged before it began. Dropping it rolls it back.
+/// acknowledged before it began. Dropping it rolls it back. It is also a [`Graph`](kotoba_query::Graph), for applications that need
+/// the primitive operations.
 #[derive(Debug)]
 pub struct Transaction(pub(super) txn::Transaction);
 
@@ -46,8 +47,7 @@ impl Transaction {
     }
 }
 
-/// The primitive graph operations, for applications that need more than Cypher.
-impl Graph for Transaction {
+impl GraphReads for Transaction {
     fn is_spread(&self) -> bool {
         self.0.is_spread()
     }
@@ -63,34 +63,6 @@ impl Graph for Transaction {
 
     fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
         self.0.estimate(counted)
-    }
-
-    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
-        self.0.temporary_files()
-    }
-
-    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
-        self.0.csv_files()
-    }
-
-    fn pool(&self) -> Pool {
-        self.0.pool()
-    }
-
-    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
-        self.0.monitor()
-    }
-
-    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
-        self.0.pending_deletes()
-    }
-
-    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
-        self.0.transactions().await
-    }
-
-    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
-        self.0.terminate_transactions(ids).await
     }
 
     async fn scan_nodes(
@@ -144,6 +116,12 @@ impl Graph for Transaction {
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
         self.0.expand(expansion, after).await
     }
+}
+
+impl GraphWrites for Transaction {
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        self.0.pending_deletes()
+    }
 
     async fn create_node(
         &mut self,
@@ -178,7 +156,9 @@ impl Graph for Transaction {
     async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
         self.0.delete_node(id).await
     }
+}
 
+impl GraphSchema for Transaction {
     async fn schema(&mut self) -> Result<Schema, Failure> {
         self.0.schema().await
     }
@@ -217,6 +197,34 @@ impl Graph for Transaction {
 
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
         self.0.create_search_index(index, if_missing).await
+    }
+}
+
+impl GraphAdministration for Transaction {
+    async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
+        self.0.transactions().await
+    }
+
+    async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
+        self.0.terminate_transactions(ids).await
+    }
+}
+
+impl GraphHost for Transaction {
+    fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
+        self.0.temporary_files()
+    }
+
+    fn csv_files(&self) -> Option<Arc<dyn CsvFiles>> {
+        self.0.csv_files()
+    }
+
+    fn pool(&self) -> Pool {
+        self.0.pool()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        self.0.monitor()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl DynContext<'_> {
-    /// Like [`Graph::nodes`](crate::Graph::nodes).
+    /// Like [`GraphReads::nodes`](crate::GraphReads::nodes).
     pub(crate) async fn nodes(&mut self, ids: &[NodeId]) -> Result<Vec<Option<Arc<Node>>>, Error> {
         let Some(projection) = self.run.projection.as_ref().filter(|_| self.run.only_reads) else {
             return Ok(self.graph.nodes(ids).await?);
@@ -22,7 +22,7 @@ impl DynContext<'_> {
             .await
     }
 
-    /// Like [`Graph::expand`](crate::Graph::expand).
+    /// Like [`GraphReads::expand`](crate::GraphReads::expand).
     pub(crate) async fn expand(
         &mut self,
         expansion: &Expansion,
