@@ -204,6 +204,7 @@ async fn load_csv_downloads_from_allowed_hosts_only_also_after_a_redirect() {
         "/data/wares.csv" => format!("200 OK\r\nContent-Length: {}\r\n\r\n{WARES}", WARES.len()),
         "/data/cut.csv" => format!("200 OK\r\nContent-Length: 999\r\n\r\n{WARES}"),
         "/data/moved" => "302 Found\r\nLocation: wares.csv\r\n\r\n".to_owned(),
+        "/backslash" => format!("302 Found\r\nLocation: /\\{forbidden}/data/wares.csv\r\n\r\n"),
         "/loop" => "302 Found\r\nLocation: /loop\r\n\r\n".to_owned(),
         "/plain" => format!("302 Found\r\nLocation: http://{plain}/data/wares.csv\r\n\r\n"),
         "/away" => format!("302 Found\r\nLocation: http://{forbidden}/data/wares.csv\r\n\r\n"),
@@ -225,7 +226,7 @@ async fn load_csv_downloads_from_allowed_hosts_only_also_after_a_redirect() {
     }
     let (roots, mut command) = (tempfile::NamedTempFile::new().unwrap(), Command::new(program()));
     fs::write(&roots, authority).unwrap();
-    command.env("SSL_CERT_FILE", roots.path());
+    command.env("SSL_CERT_FILE", roots.path()).env("ALL_PROXY", format!("http://{forbidden}")).env("NO_PROXY", "");
     let (cluster, client, _) =
         start(command, &[format!("--load-csv-hosts={plain},{secure},{untrusted}")]).await;
 
@@ -238,6 +239,8 @@ async fn load_csv_downloads_from_allowed_hosts_only_also_after_a_redirect() {
     for (url, words) in [
         (format!("http://{forbidden}/data/wares.csv"), &*not_allowed),
         (format!("http://{plain}/away"), &not_allowed),
+        (format!("http://{plain}/backslash"), &not_allowed),
+        (format!("http://{forbidden}\\@{plain}/data/wares.csv"), &not_allowed),
         (format!("http://{plain}@{forbidden}/data/wares.csv"), "user and password"),
         (format!("http://{plain}/loop"), "redirects more than"),
         (format!("http://{plain}/missing?signature=secret"), "/missing': the server answers 404"),
