@@ -8,9 +8,10 @@ use std::{
 };
 
 use kotoba_db_cluster::query::{
-    Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, IndexKey, Map, MemoryGraph, Node,
-    NodeFilter, NodeId, Page, Projection, ProjectionEditor, Relationship, RelationshipId, Scanned, Schema,
-    SchemaChange, SearchIndex, Statement, Value, tck::Scene,
+    Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, GraphAdministration, GraphHost,
+    GraphReads, GraphSchema, GraphWrites, Hop, IndexKey, Map, MemoryGraph, Node, NodeFilter, NodeId, Page,
+    Projection, ProjectionEditor, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex,
+    Statement, Value, tck::Scene,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -226,7 +226,10 @@ async fn load_csv_downloads_from_allowed_hosts_only_also_after_a_redirect() {
     }
     let (roots, mut command) = (tempfile::NamedTempFile::new().unwrap(), Command::new(program()));
     fs::write(&roots, authority).unwrap();
-    command.env("SSL_CERT_FILE", roots.path()).env("ALL_PROXY", format!("http://{forbidden}")).env("NO_PROXY", "");
+    command
+        .env("SSL_CERT_FILE", roots.path())
+        .env("ALL_PROXY", format!("http://{forbidden}"))
+        .env("NO_PROXY", "");
     let (cluster, client, _) =
         start(command, &[format!("--load-csv-hosts={plain},{secure},{untrusted}")]).await;
 

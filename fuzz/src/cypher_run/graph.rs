@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kotoba_db_cluster::query::{
-    Expansion, Failure, Fragment, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Map, MemoryGraph, Monitor, Node, NodeFilter, NodeId, Page,
-    Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange,
+    Expansion, Failure, Fragment, GraphAdministration, GraphHost, GraphReads, GraphSchema, GraphWrites, Hop,
+    Map, MemoryGraph, Monitor, Node, NodeFilter, NodeId, Page, Pool, Relationship, RelationshipId, Scanned,
+    Schema, SchemaChange,
 };
 
 use crate::budget::Budget;

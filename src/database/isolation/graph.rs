@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use kotoba_error::ErrorCode;
 use kotoba_query::{
-    BoxFuture, EntityKind, EntityRef, Error, Expansion, Failure, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, IndexKey, Map, Monitor, Node,
-    NodeFilter, NodeId, Page, Pool, PreciseGraph, PreciseRead, Projection, Read, Relationship,
-    RelationshipId, RelationshipsBetween, Schema, SchemaChange, SearchIndex, Unread, Value, scan_for_ids,
-    search::SearchView,
+    BoxFuture, EntityKind, EntityRef, Error, Expansion, Failure, GraphAdministration, GraphHost, GraphReads,
+    GraphSchema, GraphWrites, Hop, IndexKey, Map, Monitor, Node, NodeFilter, NodeId, Page, Pool,
+    PreciseGraph, PreciseRead, Projection, Read, Relationship, RelationshipId, RelationshipsBetween, Schema,
+    SchemaChange, SearchIndex, Unread, Value, scan_for_ids, search::SearchView,
 };
 
 use crate::{

@@ -84,8 +84,8 @@ pub use self::{
     eval::equal as is_equal,
     fragment::{Fragment, Scanned},
     graph::{
-        Counted, Direction, Expansion, Failure, Graph, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Index, NodeFilter, Page, Read, Schema,
-        SchemaChange, Unread,
+        Counted, Direction, Expansion, Failure, Graph, GraphAdministration, GraphHost, GraphReads,
+        GraphSchema, GraphWrites, Hop, Index, NodeFilter, Page, Read, Schema, SchemaChange, Unread,
     },
     memory::MemoryGraph,
     monitor::Monitor,

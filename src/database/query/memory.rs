@@ -8,7 +8,10 @@ use std::{
 
 use super::{
     eval::equal,
-    graph::{Direction, Expansion, Failure, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Index, NodeFilter, Page, Schema, SchemaChange},
+    graph::{
+        Direction, Expansion, Failure, GraphAdministration, GraphHost, GraphReads, GraphSchema, GraphWrites,
+        Hop, Index, NodeFilter, Page, Schema, SchemaChange,
+    },
     search::SearchIndex,
     value::{Map, Node, NodeId, Relationship, RelationshipId},
 };

@@ -16,6 +16,7 @@ mod demo;
 mod edge;
 mod entity;
 mod export;
+mod features;
 mod files;
 mod find;
 mod first_admin;

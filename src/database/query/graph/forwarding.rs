@@ -5,7 +5,8 @@
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use super::{
-    Counted, Expansion, Failure, Graph, GraphAdministration, GraphHost, GraphReads, GraphSchema, GraphWrites, Hop, Index, NodeFilter, Page, PreciseGraph, ProcedureHost, Read, Schema, SchemaChange, Unread,
+    Counted, Expansion, Failure, Graph, GraphAdministration, GraphHost, GraphReads, GraphSchema, GraphWrites,
+    Hop, Index, NodeFilter, Page, PreciseGraph, ProcedureHost, Read, Schema, SchemaChange, Unread,
 };
 use crate::{
     csv::CsvFiles,

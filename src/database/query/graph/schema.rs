@@ -3,7 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::Failure;
-use crate::{error::Error, search::{SearchIndex, SearchView}, value::{Node, Value}};
+use crate::{
+    error::Error,
+    search::{SearchIndex, SearchView},
+    value::{Node, Value},
+};
 
 /// The indexes and constraints of a [`Graph`](super::Graph).
 pub trait GraphSchema: Send {

@@ -1,13 +1,13 @@
 //! Finds clusters and databases in an archive.
 
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
 
 use clap::Args;
-use kotoba_archive::{Folder, Store as _};
+use kotoba_archive::Folder;
 use kotoba_placement::database::{DEFAULT_NAME, DatabaseId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
-use super::{keys::Keys, store::Archive};
+use super::open::{self, KeyFile};
 
 #[derive(Debug, Args)]
 pub(crate) struct LocationArgs {
@@ -53,10 +53,8 @@ impl LocationArgs {
     }
 
     async fn find(&self, wanted: Option<&str>) -> Result<Vec<ArchivedDatabase>, ClusterError> {
-        let (store, mut found) = (
-            Arc::new(Archive::open(&self.url, Keys::for_reading(self.identity_file.as_deref())?)?),
-            Vec::new(),
-        );
+        let store = open::store(&self.url, KeyFile::Identities(self.identity_file.as_deref()))?;
+        let mut found = Vec::new();
         for cluster in store.folders("").await? {
             if !cluster.starts_with(self.cluster.as_deref().unwrap_or_default()) || cluster == "lost+found" {
                 continue;

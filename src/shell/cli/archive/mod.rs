@@ -1,12 +1,18 @@
 //! `archive`: lists, verifies, expires and restores continuous backups. It needs no cluster.
 
+#[cfg(feature = "archive")]
 mod aws;
+#[cfg(feature = "archive")]
 mod bucket;
+#[cfg(feature = "archive")]
 mod directory;
+#[cfg(feature = "archive")]
 mod keys;
 mod location;
+mod open;
 mod restore;
 mod settings;
+#[cfg(feature = "archive")]
 mod store;
 
 use std::{

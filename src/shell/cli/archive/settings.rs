@@ -1,12 +1,12 @@
 //! A node's settings for its archive.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use kotoba_coordinator::ArchiveConfig;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
-use super::{keys::Keys, store::Archive};
+use super::open::{self, KeyFile};
 use crate::settings::{Span, number};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -77,7 +77,7 @@ impl ArchiveArgs {
     pub(crate) fn open(&self) -> Result<Option<ArchiveConfig>, ClusterError> {
         let Some(url) = &self.archive else { return Ok(None) };
         Ok(Some(ArchiveConfig {
-            store: Arc::new(Archive::open(url, Keys::for_writing(self.archive_recipients_file.as_deref())?)?),
+            store: open::store(url, KeyFile::Recipients(self.archive_recipients_file.as_deref()))?,
             interval: self.archive_interval.map_or(Duration::from_secs(3), Into::into),
             full_interval: self.archive_full_interval.map_or(Duration::from_hours(24), Into::into),
             keep: self.archive_keep.map(Into::into),

@@ -4,6 +4,7 @@
 mod cypher;
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;
+#[cfg(feature = "parquet")]
 mod parquet;
 mod scan;
 mod table;
@@ -31,6 +32,7 @@ use kotoba_rpc::{
 use serde_json::json;
 use tokio::sync::mpsc;
 
+#[cfg(feature = "parquet")]
 pub(super) use self::parquet::LOSSES_KEY;
 use super::{
     args::{Consistency, ExportArgs},
@@ -65,6 +67,9 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
         let what = "--directory is for --format parquet: other formats go to standard output";
         return Err(ClusterError::new(ErrorCode::Usage, what));
     }
+    if !cfg!(feature = "parquet") && args.format == Format::Parquet {
+        return Err(crate::features::missing("parquet", "write Parquet"));
+    }
     if args.directory.is_none() {
         crate::files::private::close_standard_output();
     }
@@ -73,6 +78,7 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
         return cypher::run(&client).await.map(|()| ExitCode::SUCCESS);
     }
     cypher::warn_of_schema(&client).await;
+    #[cfg(feature = "parquet")]
     if let Some(directory) = &args.directory {
         return parquet::run(&client, directory).await.map(|()| ExitCode::SUCCESS);
     }

@@ -9,10 +9,11 @@ use kotoba_isolation::{
 };
 use kotoba_node::probe::{self, Event};
 use kotoba_query::{
-    Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, GraphProcedure,
-    Hop, Index, IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, PreciseGraph,
-    Projection, Read, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex,
-    TemporaryFiles, Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value,
+    Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, GraphAdministration,
+    GraphHost, GraphProcedure, GraphReads, GraphSchema, GraphWrites, Hop, Index, IndexKey, Map, Monitor,
+    NameKind, Node, NodeFilter, NodeId, Page, Pool, PreciseGraph, Projection, Read, Relationship,
+    RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination, TransactionInfo,
+    Unread, UserCommand, UserInfo, Value,
     databases::{DatabaseCommand, DatabaseInfo, RoleGrant},
     search::SearchView,
 };

@@ -11,8 +11,9 @@ use std::{
 
 use kotoba_db_cluster_search::{IndexDirectory, IndexWriter, open};
 use kotoba_query::{
-    Analyzer, Context, Error, Expansion, Failure, Graph, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Map, MemoryGraph, Node, NodeFilter, NodeId,
-    Page, Relationship, RelationshipId, Schema, SchemaChange, SearchIndex, SearchKind, Statement, Value,
+    Analyzer, Context, Error, Expansion, Failure, Graph, GraphAdministration, GraphHost, GraphReads,
+    GraphSchema, GraphWrites, Hop, Map, MemoryGraph, Node, NodeFilter, NodeId, Page, Relationship,
+    RelationshipId, Schema, SchemaChange, SearchIndex, SearchKind, Statement, Value,
     search::{EntityKey, SearchView, Terms},
 };
 use serde::Deserialize;

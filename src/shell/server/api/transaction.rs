@@ -6,9 +6,10 @@ use futures_util::future::BoxFuture;
 use kotoba_coordinator as txn;
 use kotoba_node::users::Login;
 use kotoba_query::{
-    Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, GraphReads, GraphWrites, GraphSchema, GraphAdministration, GraphHost, Hop, Index, Map, Monitor,
-    Node, NodeFilter, NodeId, Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange,
-    SearchIndex, TemporaryFiles, Termination, TransactionInfo, Value, search::SearchView,
+    Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, GraphAdministration, GraphHost,
+    GraphReads, GraphSchema, GraphWrites, Hop, Index, Map, Monitor, Node, NodeFilter, NodeId, Page, Pool,
+    Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination,
+    TransactionInfo, Value, search::SearchView,
 };
 use kotoba_rpc::{
     error::ClusterError,

@@ -66,7 +66,10 @@ impl Downloader {
                 && allowed.port.unwrap_or(default_port) == url.port().unwrap_or(default_port)
         };
         if !self.hosts.iter().any(is_allowed) {
-            return Err(format!("this node may not connect to {}: add that to --load-csv-hosts", url.authority()));
+            return Err(format!(
+                "this node may not connect to {}: add that to --load-csv-hosts",
+                url.authority()
+            ));
         }
         Ok(())
     }
@@ -74,9 +77,12 @@ impl Downloader {
     async fn download(self: &Arc<Self>, mut url: Url, sender: &mpsc::Sender<Chunk>) -> Result<(), String> {
         for _ in 0..=REDIRECTS_MAX {
             let (this, is_secure) = (Arc::clone(self), url.scheme() == "https");
-            let client = tasks::blocking(move || this.client(is_secure)).await.map_err(|panic| panic.to_string())??;
+            let client = tasks::blocking(move || this.client(is_secure))
+                .await
+                .map_err(|panic| panic.to_string())??;
             let sent = client.get(url.clone()).send().await;
-            let mut response = sent.map_err(|error| format!("{} fails: {}", url.authority(), cause(error)))?;
+            let mut response =
+                sent.map_err(|error| format!("{} fails: {}", url.authority(), cause(error)))?;
             let (status, location) = (response.status(), response.headers().get(LOCATION));
             if let Some(location) = location.filter(|_| status.is_redirection()) {
                 let next = url.join(&String::from_utf8_lossy(location.as_bytes()));

@@ -11,14 +11,18 @@ mod graphml;
 mod header;
 pub(super) mod json;
 mod numbers;
+#[cfg(any(feature = "excel", feature = "parquet"))]
 mod panics;
+#[cfg(feature = "parquet")]
 mod parquet;
+#[cfg(feature = "parquet")]
 mod parquet_pages;
 mod python;
 mod record;
 mod survey;
 mod table;
 mod table_rows;
+#[cfg(feature = "excel")]
 mod workbook;
 
 use std::path::{Path, PathBuf};
@@ -43,6 +47,8 @@ use crate::{
     query::script,
 };
 
+const PARQUET_MAGIC: &[u8] = b"PAR1";
+const WORKBOOK_MAGIC: &[u8] = b"PK\x03\x04";
 const CONVERT: &str = "save it as GraphML, which Gephi and NetworkX can";
 /// Unsupported formats: their extensions, their signatures in lower case, their name, and advice.
 const OTHERS: [(&[&str], &[&str], &str, &str); 5] = [
@@ -106,11 +112,17 @@ fn read(
     load: &mut Load,
 ) -> Result<(), ClusterError> {
     let file = input::open(path, options.expansion_limit())?;
-    if input::starts_with(&file, parquet::MAGIC)? {
-        return parquet::read(file, options, load);
+    if input::starts_with(&file, PARQUET_MAGIC)? {
+        return cfg_select! {
+            feature = "parquet" => parquet::read(file, options, load),
+            _ => Err(crate::features::missing("parquet", "read Parquet")),
+        };
     }
-    if input::starts_with(&file, workbook::MAGIC)? {
-        return workbook::read(&file, &name_of(path), options, load);
+    if input::starts_with(&file, WORKBOOK_MAGIC)? {
+        return cfg_select! {
+            feature = "excel" => workbook::read(&file, &name_of(path), options, load),
+            _ => Err(crate::features::missing("excel", "read workbooks")),
+        };
     }
     let text = Text::decoded(file, options.encoding.as_deref())?;
     let (head, ending) = (text.head()?, input::extension(path));

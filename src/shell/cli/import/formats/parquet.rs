@@ -36,7 +36,6 @@ use crate::{
     },
 };
 
-pub(super) const MAGIC: &[u8] = b"PAR1";
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 /// The durations of pandas, which Parquet stores as integers, and their units in a second.
 const TIMEDELTAS: [(&str, i64); 4] = [

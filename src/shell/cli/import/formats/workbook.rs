@@ -28,7 +28,6 @@ use crate::files::{
     unreadable, wrong,
 };
 
-pub(super) const MAGIC: &[u8] = b"PK\x03\x04";
 /// Larger floats are not exact as integers.
 const EXACT_MAX: f64 = 9e15;
 /// The serial days of the years 1 to 9999, counted from 1900. The epoch of 1904 is so many days later.
