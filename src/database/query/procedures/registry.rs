@@ -201,7 +201,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.erase(entities :: ANY, options = {} :: MAP) :: (nodes :: INTEGER, relationships :: INTEGER, unknown :: LIST<STRING>, pending :: LIST<STRING>, erasedIn :: LIST<STRING>, heldBy :: LIST<STRING>, archivedUntil :: ANY)",
-        "[Erases](../guide/history.md#erasure) entities from the graph, its history, its branches and all files. `{key: …}` names a node by its key. Takes `historyOnly` and `wait`.",
+        "[Erases](../guide/history.md#erasure) entities from the graph, its history, its branches and the servers' files, but not from backups. `{key: …}` names a node by its key. Takes `historyOnly` and `wait`.",
         Graph(GraphProcedure::Erase),
     ),
     (
