@@ -482,20 +482,26 @@ impl GraphReads for Store {
         scan_relationships(kinds: &[Arc<str>], after: Option<&[u8]>) -> Page<Arc<Relationship>>;
         nodes(ids: &[NodeId]) -> Vec<Option<Arc<Node>>>;
         relationships(ids: &[RelationshipId]) -> Vec<Option<Arc<Relationship>>>;
+    }
+}
+
+impl GraphWrites for Store {
+    delegate! {
         create_node(labels: BTreeSet<Arc<str>>, properties: Map) -> Arc<Node>;
         create_relationship(kind: Arc<str>, start: NodeId, end: NodeId, properties: Map) -> Arc<Relationship>;
         set_node(node: Node) -> ();
         set_relationship(relationship: Relationship) -> ();
         delete_relationship(id: RelationshipId) -> ();
         delete_node(id: NodeId) -> ();
+    }
+}
+
+impl GraphSchema for Store {
+    delegate! {
         schema() -> Schema;
         change_schema(change: SchemaChange) -> bool;
     }
 }
-
-impl GraphWrites for Store {}
-
-impl GraphSchema for Store {}
 
 impl GraphAdministration for Store {}
 

@@ -2,7 +2,7 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use super::{Failure, NodeFilter, dynamic::BoxFuture};
+use super::{BoxFuture, Failure, NodeFilter};
 use crate::{
     eval::{equal, order},
     meter::value_bytes,

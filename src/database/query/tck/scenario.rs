@@ -7,7 +7,7 @@ use super::{
         context::Context,
         error::{Error, Phase},
         eval::{Key, show},
-        graph::{Graph, NodeFilter},
+        graph::{GraphReads as _, GraphWrites as _, NodeFilter},
         procedures::{Procedure, Procedures},
         statement::Statement,
         summary::Summary,

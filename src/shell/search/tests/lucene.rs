@@ -155,20 +155,26 @@ impl GraphReads for IndexedGraph {
         nodes(ids: &[NodeId]) -> Vec<Option<Arc<Node>>>;
         relationships(ids: &[RelationshipId]) -> Vec<Option<Arc<Relationship>>>;
         expand(expansion: &Expansion, after: Option<&[u8]>) -> Page<Hop>;
+    }
+}
+
+impl GraphWrites for IndexedGraph {
+    delegate! {
         create_node(labels: BTreeSet<Arc<str>>, properties: Map) -> Arc<Node>;
         create_relationship(kind: Arc<str>, start: NodeId, end: NodeId, properties: Map) -> Arc<Relationship>;
         set_node(node: Node) -> ();
         set_relationship(relationship: Relationship) -> ();
         delete_relationship(id: RelationshipId) -> ();
         delete_node(id: NodeId) -> ();
-        schema() -> Schema;
-        change_schema(change: SchemaChange) -> bool;
     }
 }
 
-impl GraphWrites for IndexedGraph {}
-
 impl GraphSchema for IndexedGraph {
+    delegate! {
+        schema() -> Schema;
+        change_schema(change: SchemaChange) -> bool;
+    }
+
     fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
         self.graph.search_indexes()
     }

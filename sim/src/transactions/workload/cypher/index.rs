@@ -8,7 +8,7 @@ use std::{
 use kotoba_db_cluster::{graph::mvcc::Found, txn::Timestamp};
 use kotoba_isolation::{access::search::IndexContents, values};
 use kotoba_query::{
-    Error, Graph, Map,
+    Error, GraphSchema as _, Map,
     search::{
         Analyzer, Candidate, ChangeLog, EntityKey, FieldStatistics, Frequency, IndexReader, Matcher, Scorer,
         SearchIndex, Similarity, Statistics, TextMatches, TextQuery, Tick, phrase_frequency,
