@@ -15,12 +15,13 @@ use std::{
 
 use clap::Parser;
 use kotoba_db_cluster::{
-    ClusterConfig, ClusterError, ErrorCode, KotobaCluster, NodeId, Parameters, Transaction,
-    query::{
-        Failure,
-        tck::{self, Outcome, Scene},
-    },
+    ClusterConfig, ClusterError, ErrorCode, KotobaCluster, NodeId, Parameters, Transaction, query::Failure,
 };
+
+use self::tck::{Outcome, Scene};
+
+#[path = "../tests/cypher/tck/mod.rs"]
+mod tck;
 
 #[derive(Parser)]
 struct Arguments {

@@ -8,9 +8,10 @@ use std::{
 
 use kotoba_db_cluster::{
     ClusterConfig, ClusterError, ErrorCode, KotobaCluster, NodeId, Parameters, ResourceLimits, Transaction,
-    query::{Failure, Value, tck::Scene},
+    query::{Failure, Value},
 };
 
+use crate::tck::Scene;
 use crate::{features, memory::CONSTRAINT_FAILED, random};
 
 pub(crate) struct Cluster {

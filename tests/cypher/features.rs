@@ -6,12 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kotoba_db_cluster::query::{
-    Failure,
-    tck::{self, Outcome, Scene},
-};
+use kotoba_db_cluster::query::Failure;
 
 use crate::memory::{Conditions, Database, block_on};
+use crate::tck::{self, Outcome, Scene};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 

@@ -11,3 +11,4 @@ mod random;
 mod reachability;
 #[cfg(feature = "node")]
 mod search;
+mod tck;

@@ -11,9 +11,11 @@ use kotoba_db_cluster::query::{
     Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, GraphAdministration, GraphHost,
     GraphReads, GraphSchema, GraphWrites, Hop, IndexKey, Map, MemoryGraph, Node, NodeFilter, NodeId, Page,
     Projection, ProjectionEditor, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex,
-    Statement, Value, tck::Scene,
+    Statement, Value,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::tck::Scene;
 
 pub(crate) const CONSTRAINT_FAILED: &str = "Neo.ClientError.Schema.ConstraintValidationFailed";
 

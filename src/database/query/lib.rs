@@ -16,7 +16,6 @@
 //! | `search` | full-text and vector search |
 //! | `meter` | accounting of work and memory |
 //! | `temporal` | dates, times and durations |
-//! | [`tck`] | runs the language's own test suite |
 #![forbid(unsafe_code)]
 
 #[macro_use]
@@ -54,7 +53,6 @@ pub mod search;
 mod stack;
 mod statement;
 mod summary;
-pub mod tck;
 pub mod temporal;
 mod temporary;
 #[cfg(test)]

@@ -12,13 +12,13 @@ mod transactions;
 
 use std::{collections::BTreeMap, env, fmt};
 
-use kotoba_db_cluster::query::tck::Scene;
 use rand_chacha::{
     ChaCha8Rng,
     rand_core::{Rng, SeedableRng},
 };
 
 use self::{ast::Query, generator::Generator, outcome::Expected};
+use crate::tck::Scene;
 use crate::{
     features::announce,
     memory::{Conditions, Database, block_on},

@@ -2,9 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Display};
 
-use kotoba_db_cluster::query::{
-    Context, Error, Graph, Map, Node, Relationship, Statement, Value, tck::Scene,
-};
+use kotoba_db_cluster::query::{Context, Error, Graph, Map, Node, Relationship, Statement, Value};
 
 use super::{
     Case,
@@ -12,6 +10,7 @@ use super::{
     model::{self, Entity, Model, Rejection, Row},
 };
 use crate::memory::{CONSTRAINT_FAILED, scan_all};
+use crate::tck::Scene;
 
 pub(super) struct Expected {
     /// Blocks of rows, each sorted, or the status code of an error.

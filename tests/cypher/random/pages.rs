@@ -2,8 +2,6 @@
 //!
 //! The evaluator has no answer where a `LIMIT` cuts unordered rows, so here the sources are compared with each other.
 
-use kotoba_db_cluster::query::tck::Scene;
-
 use super::{
     Case,
     generator::Generator,
@@ -12,6 +10,7 @@ use super::{
     setting,
 };
 use crate::memory::{Conditions, Database, block_on};
+use crate::tck::Scene;
 
 /// The whole result, then its pages, and last the result without an order.
 const ENDINGS: [&str; 5] = ["SKIP 0", "LIMIT 1", "SKIP 1 LIMIT 2", "SKIP 3", ""];

@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::super::{
-    temporal,
-    value::{Map, Node, Path, Relationship, Value},
-};
+use kotoba_db_cluster::query::{Map, Node, Path, Relationship, Value, temporal};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Expected {

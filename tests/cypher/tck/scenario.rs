@@ -2,17 +2,12 @@
 
 use std::{collections::BTreeSet, io};
 
+use kotoba_db_cluster::query::{
+    Context, Error, GraphReads as _, GraphWrites as _, Key, Map, NodeFilter, Phase, Procedure, Procedures,
+    Statement, Summary, Value, show,
+};
+
 use super::{
-    super::{
-        context::Context,
-        error::{Error, Phase},
-        eval::{Key, show},
-        graph::{GraphReads as _, GraphWrites as _, NodeFilter},
-        procedures::{Procedure, Procedures},
-        statement::Statement,
-        summary::Summary,
-        value::{Map, Value},
-    },
     Scene,
     expected::{Expected, pairs_up},
     gherkin::{Scenario, Step},

@@ -11,16 +11,17 @@ mod scenario;
 
 use std::{
     fs,
-    future::{Future, ready},
+    future::ready,
     io,
     path::{Path, PathBuf},
 };
 
+use kotoba_db_cluster::query::{Failure, Graph};
+
 use self::gherkin::Feature;
-use super::graph::{Failure, Graph};
 
 /// The database in which a scenario runs.
-pub trait Scene {
+pub(crate) trait Scene {
     /// One transaction's view of the graph. Dropping it rolls back.
     type Graph: Graph;
 
@@ -47,13 +48,13 @@ impl<G: Graph + Clone> Scene for G {
 
 /// The outcome of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// Its file, from the suite's directory on.
-    pub file: PathBuf,
+    pub(crate) file: PathBuf,
     /// Its name. Those of one outline have a number, too.
-    pub scenario: String,
+    pub(crate) scenario: String,
     /// The failure. `None`: it passed.
-    pub problem: Option<String>,
+    pub(crate) problem: Option<String>,
 }
 
 /// Runs all scenarios of a file or below a directory, each in a scene that `make` gives, whose graph is empty.
@@ -61,7 +62,7 @@ pub struct Outcome {
 /// # Errors
 ///
 /// Where a file cannot be read, or is no feature file.
-pub async fn run<S: Scene>(
+pub(crate) async fn run<S: Scene>(
     location: &Path,
     mut make: impl AsyncFnMut() -> Result<S, Failure>,
 ) -> io::Result<Vec<Outcome>> {
