@@ -5,6 +5,8 @@
 use std::{path::Path, process::Command};
 
 use proc_macro::TokenStream;
+// `Cargo.toml` names these only for their features.
+use {libc as _, log as _, serde as _, serde_core as _, smallvec as _};
 
 const DIRECTORY: &str = env!("CARGO_MANIFEST_DIR");
 /// `git archive` replaces this file's placeholder by the commit.
