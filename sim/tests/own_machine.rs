@@ -6,14 +6,13 @@ mod bank;
 
 use std::{
     env, fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, Output, Stdio},
 };
 
 /// The example, which cargo builds beside all tests.
 fn program() -> PathBuf {
-    let own = env::current_exe().expect("it runs");
-    let folder = own.parent().and_then(|deps| deps.parent()).expect("target/debug/deps/own_machine");
+    let folder = Path::new(env!("CARGO_BIN_EXE_kotoba-sim")).parent().expect("target/PROFILE");
     let program = folder.join("examples").join(format!("bank{}", env::consts::EXE_SUFFIX));
     assert!(program.exists(), "cargo build -p kotoba-sim --example bank comes first: {}", program.display());
     program

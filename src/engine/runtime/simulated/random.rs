@@ -2,8 +2,8 @@
 
 use super::host::host;
 
-/// Simulated randomness never fails.
-pub type Error = std::convert::Infallible;
+/// Simulated randomness never fails, but with `Infallible` the callers' error handling would be flagged as unreachable.
+pub type Error = std::io::Error;
 
 /// Fills `bytes` with random data.
 pub fn fill(bytes: &mut [u8]) -> Result<(), Error> {

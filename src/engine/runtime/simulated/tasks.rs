@@ -1,7 +1,6 @@
 //! The task utilities that the simulator's tokio lacks.
 
 use std::{
-    convert::Infallible,
     future::{Future, poll_fn},
     pin::Pin,
     task::{Context, Poll},
@@ -12,7 +11,7 @@ use tokio::task::{JoinError, JoinHandle};
 use super::host::host;
 
 /// Runs blocking work without stalling other tasks.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Infallible> {
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     host().job("blocking").await;
     Ok(work())
 }
