@@ -58,7 +58,7 @@ impl Scheduler {
         &self,
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
-        tasks::blocking(step).await.map_err(|never| match never {})
+        tasks::blocking(step).await.map_err(|error| error.to_string())
     }
 
     pub fn discard(&self, value: impl Send + 'static) {

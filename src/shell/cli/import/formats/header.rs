@@ -91,6 +91,7 @@ impl Header {
             .map(|header| header.checked(options))
     }
 
+    #[cfg_attr(not(feature = "excel"), expect(dead_code, reason = "only workbooks have sheets"))]
     pub(super) fn find_in_sheet(rows: &[Row], options: &Options) -> Option<Result<Self, ClusterError>> {
         if !options.columns.is_empty() {
             return Some(Self::of_flag(rows, None, options));
@@ -99,6 +100,7 @@ impl Header {
     }
 
     /// The header of a file whose columns have types of their own. Only with Neo4j's `:ID` or `:START_ID` do names declare any.
+    #[cfg_attr(not(feature = "parquet"), expect(dead_code, reason = "only Parquet has a schema"))]
     pub(super) fn of_schema(names: &[&str], options: &Options) -> Option<Result<Self, ClusterError>> {
         let mut header = Self::of_names(names, options)?;
         if header.is_apoc || !header.is_typed {

@@ -17,6 +17,7 @@ use crate::files::{
 pub(super) enum Source<'s> {
     Text(&'s Text, Quoting),
     /// Rows by their numbers.
+    #[cfg_attr(not(feature = "excel"), expect(dead_code, reason = "only workbooks have sheets"))]
     Sheet(&'s mut Spool<(u64, Vec<Cell>)>),
 }
 
