@@ -90,7 +90,6 @@ struct Printed<'a> {
 }
 
 /// Runs the program.
-#[must_use]
 pub fn main() -> ExitCode {
     let Arguments {
         seed,

@@ -297,7 +297,7 @@ impl Tenant {
     async fn set_clocks_ahead(&self) {
         self.cluster.note("wall-clocks-set-ahead", "");
         let set = |error| {
-            self.cluster.nodes().iter().for_each(|node| simulator::<Clocks>().set_wall_error(node.id, error))
+            self.cluster.nodes().iter().for_each(|node| simulator::<Clocks>().set_wall_error(node.id, error));
         };
         set(CLOCK_ERROR);
         sleep(CLOCK_ERROR_LASTS).await;
