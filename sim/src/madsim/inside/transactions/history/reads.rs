@@ -100,7 +100,7 @@ impl Historian {
     pub(super) async fn check_feed(&self, from: i64, to: i64) -> Verdict {
         let (from, to) = (from.min(to), from.max(to));
         let found = self.feed(Value::Integer(from), Value::Integer(to)).await?;
-        let versions = self.timeline.changes.iter().filter(|change| change.operation.is_some());
+        let versions = self.timeline.changes.iter().filter(|change| self.timeline.is_in_feed(change));
         let expected = Vec::from_iter(versions.filter(|change| (from..to).contains(&change.timestamp)));
         require(found.iter().map(|(change, _)| change).eq(expected.iter().copied()), || {
             format!("the feed from {from} to {to} is {found:?}, not {expected:?}")

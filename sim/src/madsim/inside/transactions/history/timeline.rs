@@ -41,6 +41,8 @@ pub(super) struct Timeline {
     pub(super) numeric_ids: BTreeMap<String, Value>,
     /// For each relationship that a revert has created, the id of its first incarnation.
     pub(super) origins: BTreeMap<String, String>,
+    /// For each entity whose history was erased, the timestamp of its last deletion before that.
+    erased_deletions: BTreeMap<String, i64>,
 }
 
 pub(super) fn touches(link: &Link, node: &str) -> bool {
@@ -93,6 +95,15 @@ impl Timeline {
         self.changes.iter().filter(|change| change.id == id && change.operation.is_some()).collect()
     }
 
+    /// Whether the feed has a change. It leaves out the live versions of a relationship that has ended with a node whose history was
+    /// erased since: no snapshot has them, and a mirror might never see their end.
+    pub(super) fn is_in_feed(&self, change: &Change) -> bool {
+        let has_ended = |(node, deleted_at): (&String, &i64)| {
+            change.after != Value::Null && change.timestamp < *deleted_at && touches(&change.link, node)
+        };
+        change.operation.is_some() && !self.erased_deletions.iter().any(has_ended)
+    }
+
     /// Appends the feed up to `end`. Each change must continue its entity's last.
     pub(super) fn extend(&mut self, changes: Vec<Change>, end: i64) -> Verdict {
         for change in changes {
@@ -136,7 +147,10 @@ impl Timeline {
 
     /// Keeps only an entity's last version.
     pub(super) fn erase_history(&mut self, id: &str) {
-        let count = self.versions(id).len();
+        let versions = self.versions(id);
+        let count = versions.len();
+        let deleted_at = versions.iter().rfind(|change| change.after == Value::Null).map(|it| it.timestamp);
+        self.erased_deletions.extend(deleted_at.map(|timestamp| (id.to_owned(), timestamp)));
         let mut seen = 0;
         self.changes.retain_mut(|change| {
             let is_version = change.id == id && change.operation.is_some();
