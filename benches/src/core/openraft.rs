@@ -60,8 +60,10 @@ pub(crate) struct OpenRaft {
 impl OpenRaft {
     pub(crate) fn new(nodes: u64, depth: usize) -> Self {
         let config = Config {
-            // Replicas sleep while others are measured: that is no reason for an election.
+            // Replicas sleep while others are measured: that must neither start an election nor end the leader's lease.
             enable_tick: false,
+            election_timeout_min: 3_600_000,
+            election_timeout_max: 7_200_000,
             max_payload_entries: depth.max(300) as u64,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(KEPT_MAX),
             max_in_snapshot_log_to_keep: KEPT_MAX,
