@@ -95,8 +95,8 @@ impl Timeline {
         self.changes.iter().filter(|change| change.id == id && change.operation.is_some()).collect()
     }
 
-    /// Whether the feed has a change. It leaves out the live versions of a relationship that has ended with a node whose history was
-    /// erased since: no snapshot has them, and a mirror might never see their end.
+    /// Whether the feed has a change. It leaves out the live versions of a node's relationships from before a deletion that
+    /// was erased since: no snapshot has them, and a consumer might never see their end.
     pub(super) fn is_in_feed(&self, change: &Change) -> bool {
         let has_ended = |(node, deleted_at): (&String, &i64)| {
             change.after != Value::Null && change.timestamp < *deleted_at && touches(&change.link, node)
