@@ -42,14 +42,14 @@ def cluster(program, count, offset=0, backup=None):
         yield nodes.addresses[0], nodes.directory
 
 
-def fill(address, directory):
+def fill(client, address, directory):
     (directory / "edges.txt").write_text("".join(f"{n} {n * n % 50}\n" for n in range(50)))
-    run(TODAY, address, "import", directory / "edges.txt")
+    run(client, address, "import", directory / "edges.txt")
 
 
-def round_trip(client, address, backup, *restorers):
+def round_trip(client, address, backup):
     run(client, address, "backup", backup)
-    for program in client, *restorers:
+    for program in client, TODAY:
         with cluster(program, 1, offset=4, backup=backup) as (restored, _):
             assert export(restored) == export(address) != [], (client, program)
             run(program, restored, "node", "create", "after=restore")
@@ -58,16 +58,15 @@ def round_trip(client, address, backup, *restorers):
 
 for count in 1, 3:
     with cluster(TODAY, count) as (address, directory):
-        fill(address, directory)
+        fill(TODAY, address, directory)
         for client in FIRST, SECOND, THIRD:
             refusal = run(client, address, "backup", directory / "refused", code=1)
             assert "KDB-0030" in refusal and "a client that reads feature level" in refusal, refusal
             assert not (directory / "refused").exists(), client
     for server in FIRST, SECOND, THIRD:
         with cluster(server, count) as (address, directory):
-            fill(address, directory)
-            round_trip(TODAY, address, directory / "today", server)
-            run(server, address, "backup", directory / "own")
+            fill(server, address, directory)
+            round_trip(server, address, directory / "own")
             with cluster(TODAY, 1, offset=4) as (running, _):
                 run(TODAY, running, "load", directory / "own", "loaded", "--partitions=3")
                 assert export(running, "--database=loaded") == export(address), server

@@ -37,7 +37,7 @@ impl Archived {
             line.extend(flags.iter().map(ToString::to_string));
             cluster.launch_with(node, &line);
         }
-        cluster.until_raised().await;
+        cluster.until_serving().await;
         let client = cluster.client(WAIT_TIMEOUT).await;
         until_ok(&client, "CALL db.timestamp()").await;
         Self { cluster, client, archive }

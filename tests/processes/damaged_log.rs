@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::{
     command::run,
-    harness::{Cluster, Group, WAIT_TIMEOUT, eventually, rows, service},
+    harness::{Cluster, WAIT_TIMEOUT, eventually, rows, service},
     load::{Load, count_to, counter_named, seq_of},
     metrics::{scrape, series},
 };
@@ -25,56 +25,6 @@ const AT_ONCE: Duration = Duration::from_secs(2);
 const KEEPING: &str = "[store]\npersist_interval = \"1h\"\n";
 /// The status suffix while a faulted replica cannot be replaced.
 const WAITS: &str = "; not replaced yet: ";
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn below_level_10_a_replica_without_its_state_waits_for_the_others() {
-    let (mut cluster, settings) = (Cluster::prepare(3, 4), &format!("max_feature_level = 9\n{KEEPING}"));
-    (0..3).for_each(|node| cluster.launch_with_settings(node, settings));
-    cluster.until_serving().await;
-    let client = cluster.client(Duration::from_secs(30)).await;
-    let counter = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
-    let damaged = counter.partition.0;
-    for seq in 1..=20 {
-        client
-            .execute(count_to(&counter.cid, seq), Some(counter.partition))
-            .await
-            .expect("a serving cluster");
-    }
-    let victim = cluster.leader_of(Group::Partition(damaged)).await;
-    let (other, id) = ((victim + 1) % 3, cluster.nodes[victim].id.clone());
-    assert_eq!(cluster.terminate(victim).await, 0);
-    cluster.kill(other);
-    remove_state(&cluster.nodes[victim].data_dir.join("tables"), damaged);
-    cluster.launch_with_settings(victim, settings);
-
-    // One intact replica of three is no majority.
-    let waits = until_faulted(&cluster, victim, &[Some(damaged)]).await;
-    assert!(waits.iter().all(|fault| fault.starts_with("KDB-0023: ")), "{waits:?}");
-    let shown = cluster.command(&["status"]).await;
-    let line = format!("faulted: partition {damaged} on {id}: KDB-0023: ");
-    assert!(shown.stdout.contains(&line), "{}", shown.stdout);
-    assert_eq!(replaced(&cluster, victim), 0);
-    let log = cluster.log_of(victim);
-    let told: Vec<_> = log.lines().filter(|line| line.contains("error[KDB-0023]")).collect();
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert!(told[0].contains(&format!("partition {damaged}")) && told[0].contains("; next: "), "{told:?}");
-
-    cluster.launch_with_settings(other, settings);
-    cluster.until_serving().await;
-    asked_itself_it_answers(&cluster, victim, &counter.cid, counter.partition.0).await;
-    cluster.until_caught_up(victim).await;
-    assert_eq!(replaced(&cluster, victim), 1);
-    // The command has nothing left to do.
-    cluster.command(&["member", "repair", &id]).await.success();
-    assert_eq!(replaced(&cluster, victim), 1);
-    cluster.kill(other);
-    let client = cluster.client(Duration::from_secs(30)).await;
-    client.execute(count_to(&counter.cid, 41), Some(counter.partition)).await.expect("it votes again");
-    cluster.launch_with_settings(other, settings);
-    cluster.until_caught_up(other).await;
-    cluster.check_digests().await;
-    cluster.finish();
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_partition_heals_with_damaged_tables_on_two_of_three_nodes() {
@@ -142,6 +92,8 @@ async fn a_replica_that_lost_its_state_is_replaced() {
     assert_eq!(cluster.terminate(victim).await, 0);
     remove_state(&cluster.nodes[victim].data_dir.join("tables"), counter.partition.0);
     cluster.launch(victim);
+    cluster.until_serving().await;
+    asked_itself_it_answers(&cluster, victim, &counter.cid, counter.partition.0).await;
     cluster.until_caught_up(victim).await;
     assert_eq!(replaced(&cluster, victim), 1);
     cluster.check_digests().await;
@@ -340,7 +292,7 @@ pub(crate) async fn start_keeping(nodes: usize, partitions: u32) -> Cluster {
     (0..nodes).for_each(|node| cluster.launch_with_settings(node, KEEPING));
     cluster.until_serving().await;
     // A node makes a new feature level durable, and with it all that its partitions have applied.
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     cluster
 }
 
@@ -444,7 +396,7 @@ fn remove_newest_segment(wal: &Path) {
 }
 
 /// Removes everything that a stopped node's store holds of a partition.
-fn remove_state(directory: &Path, partition: u32) {
+pub(crate) fn remove_state(directory: &Path, partition: u32) {
     let store = TablesStore::open(directory, &TablesOptions::default()).expect("a store of ours");
     store.drop_group(GroupId(partition + 1)).expect("a store of ours");
     store.persist().expect("a store of ours");

@@ -29,11 +29,7 @@ async fn a_silent_node_fails_and_stays_a_member() {
     for node in 0..3 {
         cluster.launch_with_settings(node, SETTINGS);
     }
-    eventually("feature level with gossip", WAIT_TIMEOUT, async || {
-        let level = cluster.status().await?.feature_level;
-        if level >= 4 { Ok(()) } else { Err(format!("it is {level}")) }
-    })
-    .await;
+    cluster.until_serving().await;
     until_listed(&cluster, ["alive"; 3]).await;
     cluster.pause(2);
     until_listed(&cluster, ["alive", "alive", "failed"]).await;

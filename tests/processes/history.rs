@@ -30,7 +30,7 @@ pub(crate) async fn start(partitions: u32) -> (Cluster, Client) {
 pub(crate) async fn start_alone(partitions: u32, settings: &str) -> (Cluster, Client) {
     let mut cluster = Cluster::prepare(1, partitions);
     cluster.launch_with_settings(0, settings);
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     let client = cluster.client(WAIT_TIMEOUT).await;
     until_ok(&client, "CALL db.timestamp()").await;
     (cluster, client)

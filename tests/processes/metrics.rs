@@ -172,7 +172,7 @@ async fn a_certificate_reports_its_expiry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pending_erasure_and_a_lost_quorum_show_for_any_database() {
     let (mut cluster, client) = history::start(1).await;
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     let address = cluster.nodes[0].address.clone();
     let value = |name: &str| series(&scrape(&address).1)[name];
     history::rows(&client, "CREATE DATABASE acme").await;

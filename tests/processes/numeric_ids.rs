@@ -93,7 +93,6 @@ async fn numeric_ids_are_small_and_unique_and_outlive_a_restart_and_a_restore() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_coordinator_returns_the_id_that_a_partition_has_assigned() {
     let cluster = Cluster::start(8).await;
-    cluster.until_raised().await;
     let mut drivers = Vec::new();
     for node in 0..3 {
         drivers.push(Driver::log_on(&bolt_address(&cluster, node).await, "", "").unwrap());
@@ -230,7 +229,7 @@ async fn every_way_in_gives_small_distinct_ids_that_outlive_copies_and_repartiti
     cluster.command(&["backup", "--database=more", backup.to_str().unwrap()]).await.success();
     cluster.begin_anew();
     cluster.start_from(&backup, &["--partitions=3"]).await;
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     let client = cluster.client(WAIT_TIMEOUT).await;
     add_in_every_way(&cluster, &client, "neo4j", 3, &mut ids).await;
     cluster.command(&["verify"]).await.success();
@@ -258,26 +257,6 @@ async fn an_offline_import_assigns_ids_that_later_writes_do_not_repeat() {
     let mut ids = checked_ids(&client, "neo4j").await;
     assert_eq!(integer(&client, "MATCH (n) RETURN count(n)").await, 4);
     add_in_every_way(&cluster, &client, "neo4j", 0, &mut ids).await;
-    cluster.finish();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numeric_ids_below_their_feature_level_are_those_of_older_members() {
-    let mut cluster = Cluster::prepare(1, 2);
-    cluster.launch_with_settings(0, "max_feature_level = 6");
-    cluster.until_serving().await;
-    let client = cluster.client(WAIT_TIMEOUT).await;
-    client.cypher(CREATE, &Parameters::new()).await.unwrap();
-    let before = ids(&client).await;
-    assert!(before.iter().flatten().any(|id| *id >= 1 << 53), "{before:?}");
-    assert_found(&bolt_address(&cluster, 0).await, &before[..3]);
-
-    assert_eq!(cluster.terminate(0).await, 0);
-    cluster.launch(0);
-    cluster.until_serving().await;
-    cluster.until_raised().await;
-    assert_eq!(ids(&cluster.client(WAIT_TIMEOUT).await).await, before);
-    assert_found(&bolt_address(&cluster, 0).await, &before[..3]);
     cluster.finish();
 }
 

@@ -45,7 +45,7 @@ async fn until_warned(cluster: &Cluster, warning: &str) {
 async fn a_dead_node_is_replaced_under_load_and_gets_its_replicas_back() {
     let mut cluster = Cluster::prepare(4, 8);
     (0..4).for_each(|node| cluster.launch_with_settings(node, SETTINGS));
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     let before = until_settled(&cluster, false).await;
     let load = Load::start(&cluster, 2, 4).await;
     load.until_more(None, 20).await;
@@ -79,10 +79,10 @@ async fn a_dead_node_is_replaced_under_load_and_gets_its_replicas_back() {
 async fn status_names_a_dead_node_that_holds_the_feature_level() {
     let mut cluster = Cluster::prepare(3, 1);
     (0..2).for_each(|node| cluster.launch_with_settings(node, SETTINGS));
-    cluster.launch_with_settings(2, &format!("max_feature_level = 1{SETTINGS}"));
+    cluster.launch_with_settings(2, &format!("max_feature_level = 10{SETTINGS}"));
     cluster.until_serving().await;
     cluster.kill(2);
-    until_warned(&cluster, "node n3 is down and holds the feature level at 1").await;
+    until_warned(&cluster, "node n3 is down and holds the feature level at 10").await;
     cluster.finish();
 }
 
@@ -90,7 +90,7 @@ async fn status_names_a_dead_node_that_holds_the_feature_level() {
 async fn a_rebuild_waits_for_a_full_disk_and_says_so() {
     let mut cluster = Cluster::prepare(4, 8);
     (0..4).for_each(|node| cluster.launch_with_settings(node, SETTINGS));
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     let before = until_settled(&cluster, false).await;
     cluster.command(&["query", "UNWIND range(1, 50) AS i CREATE ({i: i})"]).await.success();
     assert_eq!(cluster.terminate(2).await, 0);

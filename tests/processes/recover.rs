@@ -63,7 +63,7 @@ async fn recovery_from_two_of_three_nodes_keeps_all_acknowledged_writes() {
 async fn a_partition_without_a_sound_copy_begins_empty_and_the_others_go_on() {
     const MARK: &str = "an-entry-that-nobody-else-has";
     let mut cluster = start_keeping(1, 2).await;
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     let client = cluster.client(WAIT_TIMEOUT).await;
     let lost = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
     let mut kept = Vec::new();

@@ -1,4 +1,4 @@
-//! What each release left on disk: the directory of a node that was killed, and a backup.
+//! What each release left on disk: the directories of nodes that were killed, and a backup.
 
 use std::{
     collections::BTreeSet,
@@ -8,6 +8,7 @@ use std::{
 };
 
 use flate2::read::GzDecoder;
+use kotoba_db_cluster::client::v1;
 use tar::Archive;
 use tokio::time::sleep;
 
@@ -16,7 +17,7 @@ use crate::{
     bolt::{BEGIN, Driver, RESET, map},
     command::run,
     draining::bolt_address,
-    harness::{Cluster, WAIT_TIMEOUT, eventually},
+    harness::{Cluster, Draws, WAIT_TIMEOUT, eventually, service},
     history::{attempt, integer, rows},
     metrics::{scrape, series},
 };
@@ -29,6 +30,14 @@ const WITH_CYPHER: [&[u8]; 3] =
     [include_bytes!("released/f32e9b9.tar.gz"), include_bytes!("released/4e3137c6.tar.gz"), WITH_DATABASES];
 /// This one also has the database `shop` with a full-text index, its branches `trial` and the dropped `old`, and an `archive`.
 const WITH_DATABASES: &[u8] = include_bytes!("released/c3c9cbcd.tar.gz");
+
+/// Three killed nodes of the releases before the previous one, as `tests/operations/migration.py --record` leaves them: the third
+/// lags, and transfers between accounts were in flight. `acknowledged.json` lists those that had been acknowledged.
+const CLUSTERS: [&[u8]; 3] = [
+    include_bytes!("released/e2d22dc-cluster.tar.gz"),
+    include_bytes!("released/f32e9b9-cluster.tar.gz"),
+    include_bytes!("released/4e3137c6-cluster.tar.gz"),
+];
 
 /// Prepares one node and the directory with the release's files.
 fn prepare(archive: &[u8]) -> (Cluster, PathBuf) {
@@ -202,4 +211,80 @@ async fn an_archive_of_feature_level_10_is_restored() {
     assert_eq!(integer(&client, "USE trial MATCH (p:Person)-->(q) RETURN q.id").await, 2);
     assert!(attempt(&client, "USE shop CREATE (:Person {id: 1})").await.is_err(), "the constraint holds");
     check_with_cypher(cluster, &left).await;
+}
+
+/// Prepares three nodes on a recorded cluster's directories. Returns the names of its acknowledged writes.
+fn prepare_cluster(archive: &[u8]) -> (Cluster, BTreeSet<String>) {
+    let cluster = Cluster::prepare(3, 4);
+    Archive::new(GzDecoder::new(archive)).unpack(cluster.path("")).expect("an archive of ours");
+    let acknowledged = serde_json::from_str(&text(&cluster.path("acknowledged.json"))).expect("JSON");
+    (cluster, acknowledged)
+}
+
+/// No acknowledged write is lost, no transfer is torn, and the replicas agree.
+async fn check_migrated(cluster: &Cluster, acknowledged: &BTreeSet<String>) {
+    cluster.until_serving().await;
+    cluster.until_raised().await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
+    let names =
+        cluster.command(&["query", "--output=json", "MATCH (n) RETURN n.name"]).await.success().stdout;
+    assert!(
+        acknowledged.len() > 20 && acknowledged.iter().all(|name| names.contains(&format!("{name:?}"))),
+        "{names}"
+    );
+    let torn = "MATCH (a:Account) WHERE a.balance <> COUNT { (t:Transfer {to: a.i}) } - COUNT { (t:Transfer {from: a.i}) } RETURN count(a)";
+    assert_eq!(integer(&client, torn).await, 0);
+    rows(&client, "MATCH (n) SET n.migrated = true").await;
+    cluster.command(&["verify"]).await.success();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clusters_of_older_releases_migrate_despite_kills() {
+    let mut draws = Draws::new();
+    for archive in CLUSTERS {
+        let (mut cluster, acknowledged) = prepare_cluster(archive);
+        (0..3).for_each(|node| cluster.launch(node));
+        for _ in 0..6 {
+            sleep(Duration::from_millis(draws.below(600) as u64)).await;
+            let victim = draws.below(3);
+            cluster.kill(victim);
+            cluster.launch(victim);
+        }
+        check_migrated(&cluster, &acknowledged).await;
+        cluster.finish();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_serves_no_data_until_a_dead_member_is_removed() {
+    for archive in CLUSTERS {
+        let (mut cluster, acknowledged) = prepare_cluster(archive);
+        // The third node needs the first one's entries.
+        [0, 2].into_iter().for_each(|node| cluster.launch(node));
+        eventually("advice", WAIT_TIMEOUT, async || {
+            match cluster.status_of(2).await?.waiting_for.as_slice() {
+                [only] if only.contains("member remove n2") => Ok(()),
+                waiting => Err(format!("{waiting:?}")),
+            }
+        })
+        .await;
+        let refused = service(&cluster.nodes[0].address).scan(v1::ScanRequest::default()).await.unwrap_err();
+        assert!(refused.message().contains("the feature level to rise"), "{refused}");
+        cluster.command(&["member", "remove", "n2"]).await.success();
+        cluster.take_node(1);
+        check_migrated(&cluster, &acknowledged).await;
+        cluster.finish();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_replaces_a_replica_that_lost_its_state() {
+    let (mut cluster, acknowledged) = prepare_cluster(CLUSTERS[1]);
+    crate::damaged_log::remove_state(&cluster.nodes[0].data_dir.join("tables"), 0);
+    (0..3).for_each(|node| cluster.launch(node));
+    cluster.until_serving().await;
+    cluster.until_caught_up(0).await;
+    assert!(cluster.log_of(0).contains("KDB-0023"), "{}", cluster.log_of(0));
+    check_migrated(&cluster, &acknowledged).await;
+    cluster.finish();
 }

@@ -4,7 +4,7 @@ use std::{fs, net::TcpStream};
 
 use kotoba_db_cluster::{
     ErrorCode, Parameters,
-    client::{Client, ClientOptions, Credentials, Role, v1},
+    client::{Client, ClientOptions, Credentials, v1},
     query::Value,
 };
 use kotoba_db_cluster_proto::v1::transaction_service_client::TransactionServiceClient;
@@ -291,27 +291,6 @@ async fn changes_of_users_are_logged_and_passwords_are_never_shown() {
         assert!(log.contains(line), "{line}");
     }
     assert!(!log.contains("sesame") && !log.contains("argon2"));
-    secured.cluster.finish();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn below_their_feature_level_there_are_only_admins() {
-    let mut cluster = Cluster::prepare(1, 1);
-    cluster.launch_with_settings(0, "max_feature_level = 6\n[network]\nrequest_timeout = \"2s\"");
-    cluster.until_serving().await;
-    let bolt = cluster.status().await.unwrap().nodes[0].bolt.clone();
-    let first = Credentials::new("admin", PASSWORD);
-    let nobody = cluster.client(WAIT_TIMEOUT).await;
-    let refusal = nobody.add_user_with_role(first.clone(), Role::Reader).await.unwrap_err();
-    assert_eq!(refusal.code(), ErrorCode::UsersRefused);
-    nobody.add_user(first).await.unwrap();
-    let secured = Secured { cluster, bolt: vec![bolt] };
-    let refusal = secured.driver("admin").run("CREATE USER ann SET PASSWORD 'open sesame'", &[]).unwrap_err();
-    assert!(refusal.contains("this needs 9"), "{refusal}");
-    assert_eq!(
-        secured.client("admin").await.user_roles().await.unwrap(),
-        [("admin".into(), vec![Role::Admin])].into()
-    );
     secured.cluster.finish();
 }
 

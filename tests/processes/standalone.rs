@@ -12,7 +12,7 @@ use crate::{
 async fn grown_and_emptied() -> Cluster {
     let mut cluster = Cluster::prepare(3, 2);
     cluster.launch_alone(0);
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     rows(&cluster.client(WAIT_TIMEOUT).await, "CREATE (:Account)").await;
     (1..3).for_each(|node| cluster.launch(node));
     cluster.until_copied(2).await;
@@ -78,7 +78,7 @@ async fn beyond_loopback_a_node_needs_users_or_an_explicit_flag() {
 
     let with = |flag: &str| [&line[..], &[flag.to_owned()]].concat();
     cluster.launch_with(0, &with("--insecure"));
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     assert_eq!(cluster.terminate(0).await, 0);
     cluster.launch_with(0, &line);
     assert_ne!(cluster.ended(0).await, 0, "the cluster exists, and has no users");

@@ -17,7 +17,7 @@ async fn start(flags: &[&str]) -> (Cluster, Client) {
     let mut line = cluster.command_line(0);
     line.extend(flags.iter().map(ToString::to_string));
     cluster.launch_with(0, &line);
-    cluster.until_raised().await;
+    cluster.until_serving().await;
     let client = cluster.client(WAIT_TIMEOUT).await;
     until_ok(&client, "CALL db.timestamp()").await;
     (cluster, client)

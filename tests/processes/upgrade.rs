@@ -1,7 +1,7 @@
 //! A rolling upgrade while clients write.
 //!
-//! `KOTOBA_OLD_PROGRAM` names the older program. Without it this version stands in, held at the first feature level, where it speaks the
-//! same protocol. The test itself checks the format in `identity.json`, as the first release does at start-up.
+//! `KOTOBA_OLD_PROGRAM` names the older program. Without it this version stands in, held at the previous release's feature
+//! level, where it speaks the same protocol. The test itself checks the format in `identity.json`, as that release does at start-up.
 
 use std::{
     env, fs,
@@ -20,6 +20,7 @@ use crate::{
 };
 
 const PARTITIONS: u32 = 8;
+const PREVIOUS_LEVEL: u32 = 10;
 const HIGHEST_LEVEL: u32 = 11;
 /// Writes that show that the load goes on.
 const SOME: u64 = 20;
@@ -27,12 +28,12 @@ const SOME: u64 = 20;
 impl Cluster {
     /// Starts a node with the older version, on an empty directory if that version cannot open the current one.
     fn launch_old(&mut self, node: usize) {
-        if self.format(node) > Some(1) {
+        if self.format(node) > Some(PREVIOUS_LEVEL.into()) {
             self.wipe(node);
         }
         let mut line = self.command_line(node);
         let old = env::var_os("KOTOBA_OLD_PROGRAM").map(PathBuf::from).unwrap_or_else(|| {
-            line.push("--max-feature-level=1".to_owned());
+            line.push(format!("--max-feature-level={PREVIOUS_LEVEL}"));
             program()
         });
         self.launch_by(node, Command::new(old), &line);
@@ -57,9 +58,8 @@ impl Cluster {
         let mut levels = Vec::new();
         for node in self.running() {
             let status = self.status_of(node).await?;
-            levels.push(status.feature_level.max(1));
-            let of_groups =
-                |node: &v1::NodeStatus| rows(node).map(|(_, row)| row.feature_level.max(1)).collect();
+            levels.push(status.feature_level);
+            let of_groups = |node: &v1::NodeStatus| rows(node).map(|(_, row)| row.feature_level).collect();
             levels.extend(status.nodes.iter().flat_map::<Vec<u32>, _>(of_groups));
         }
         levels.sort_unstable();
@@ -67,7 +67,7 @@ impl Cluster {
         Ok(levels)
     }
 
-    /// Waits until all nodes and replicas have the highest level, which a new cluster gets only after it has begun to serve.
+    /// Waits until all nodes and replicas have the highest level.
     pub(crate) async fn until_raised(&self) {
         eventually("raised feature level", WAIT_TIMEOUT, async || match self.levels().await? {
             levels if levels == [HIGHEST_LEVEL] => Ok(()),
@@ -104,7 +104,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     // Any node may be downgraded until the last one is upgraded.
     cluster.restart(1, &load, Cluster::launch_old).await;
     cluster.restart(1, &load, Cluster::launch).await;
-    assert_eq!(cluster.levels().await, Ok(vec![1]));
+    assert_eq!(cluster.levels().await, Ok(vec![PREVIOUS_LEVEL]));
     cluster.check_digests().await;
 
     cluster.restart(2, &load, Cluster::launch).await;
@@ -120,7 +120,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
 
     let text = |path: &Path| path.to_str().expect("a path of ours").to_owned();
     let [backup, restored] = ["backup", "restored"].map(|name| cluster.path(name));
-    let refusal = begin_backup(&cluster, 0, 10).await.expect_err("the previous release's client");
+    let refusal = begin_backup(&cluster, 0, PREVIOUS_LEVEL).await.expect_err("the previous release's client");
     assert!(refusal.contains("feature level 11"), "{refusal}");
     // An assigned id needs the newest backup format.
     cluster.command(&["node", "create", "name=Ann"]).await.success();
@@ -147,48 +147,21 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
-    let mut cluster = Cluster::prepare(3, 1);
-    let mut held = cluster.command_line(0);
-    held.push("--max-feature-level=1".to_owned());
-    cluster.launch_with(0, &held);
-    (1..3).for_each(|node| cluster.launch(node));
-    cluster.until_serving().await;
-
-    // The others may have raised the level meanwhile, and a backup without a timestamp would hold partial transactions.
-    [0, 1].into_iter().for_each(|node| cluster.kill(node));
-    let refusal = begin_backup(&cluster, 2, HIGHEST_LEVEL).await.expect_err("it cannot know");
-    assert!(refusal.contains("whether the cluster has transactions"), "{refusal}");
-    cluster.kill(2);
-    cluster.launch_with(0, &held);
-    assert_eq!(
-        eventually("answer", WAIT_TIMEOUT, async || begin_backup(&cluster, 0, HIGHEST_LEVEL).await).await,
-        0
-    );
-
-    cluster.kill(0);
-    (0..3).for_each(|node| cluster.launch(node));
-    cluster.until_raised().await;
-    (0..3).for_each(|node| cluster.kill(node));
-    cluster.launch(0);
-    let level = eventually("start", WAIT_TIMEOUT, async || match cluster.status_of(0).await?.feature_level {
-        0 => Err("it has not read its state yet".to_owned()),
-        level => Ok(level),
-    });
-    assert_eq!(level.await, HIGHEST_LEVEL);
-    cluster.finish();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_runs_statements_without_a_node_as_soon_as_it_serves() {
-    let mut cluster = Cluster::prepare(3, 1);
-    (0..3).for_each(|node| cluster.launch(node));
-    let first = eventually("serving cluster", WAIT_TIMEOUT, async || {
-        cluster.status_of(1).await.and_then(|status| status.serving.then_some(status).ok_or_else(String::new))
-    })
-    .await;
-    assert_eq!(first.feature_level, HIGHEST_LEVEL);
-    cluster.kill(0);
-    cluster.command(&["query", "CREATE ()"]).await.success();
-    cluster.finish();
+async fn a_new_cluster_has_the_highest_level_that_all_founders_support() {
+    for level in [PREVIOUS_LEVEL, HIGHEST_LEVEL] {
+        let mut cluster = Cluster::prepare(3, 1);
+        cluster.launch_with_settings(0, &format!("max_feature_level = {level}"));
+        (1..3).for_each(|node| cluster.launch(node));
+        cluster.until_serving().await;
+        assert_eq!(cluster.status_of(1).await.unwrap().feature_level, level);
+        assert_eq!(cluster.log_of(1).contains("every member can do feature level"), level == PREVIOUS_LEVEL);
+        cluster.kill(0);
+        cluster.command(&["query", "CREATE ()"]).await.success();
+        cluster.finish();
+    }
+    let cluster = Cluster::prepare(1, 1);
+    let line = [cluster.command_line(0), vec!["--max-feature-level=9".to_owned()]].concat();
+    let refused = run(&Vec::from_iter(line.iter().map(String::as_str))).await;
+    assert!(refused.stderr.contains("serves no cluster below level 10"), "{refused:?}");
+    assert!(!cluster.nodes[0].data_dir.exists());
 }

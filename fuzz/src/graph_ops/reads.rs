@@ -6,7 +6,7 @@ use kotoba_db_cluster::{
         Cid, Value,
         read::{
             Detail, EdgeEnds, EdgeRef, Entity, Page, PageOf, block, by_property, contains, edges_by_label,
-            entity, history, in_edges, live_generation_of, living, out_edges,
+            entity, history, in_edges, live_generation_of, live_of_kind, out_edges,
         },
     },
     storage::graph_store::{MemoryStore, StoreError},
@@ -48,23 +48,21 @@ pub(super) fn check(choices: &mut Choices<'_>, store: &MemoryStore, twin: &Twin,
     labelled.sort_by_key(|edge| (edge.ends.source, edge.edge));
     assert_eq!(all(choices, |page| edges_by_label(store, GROUP, label, page)), labelled);
 
-    let whole: Vec<_> = twin
+    let mut whole: Vec<_> = twin
         .entities
         .iter()
         .filter(|(_, entity)| !twin.is_deleted(entity))
         .map(|(&cid, entity)| entity_of(twin, cid, entity))
         .collect();
-    assert_eq!(all(choices, |page| living(store, GROUP, page)), whole);
+    // A scan has the order of the rows: nodes by identity, then edges by source, label and identity.
+    whole.sort_by_key(|entity| match &entity.detail {
+        Detail::Node { .. } => None,
+        Detail::Edge(ends) => Some((ends.source, ends.label.len(), ends.label.clone())),
+    });
+    assert_eq!(all(choices, |page| live_of_kind(store, GROUP, None, page)), whole);
     let (name, value) = (draw::name(choices), pick_value(choices, twin));
-    let mut with: Vec<_> =
+    let with: Vec<_> =
         whole.into_iter().filter(|entity| entity.properties.get(name) == Some(&value)).collect();
-    // Above the first level a scan has the order of the rows: nodes by identity, then edges by source, label and identity.
-    if level > FeatureLevel::FIRST {
-        with.sort_by_key(|entity| match &entity.detail {
-            Detail::Node { .. } => None,
-            Detail::Edge(ends) => Some((ends.source, ends.label.len(), ends.label.clone())),
-        });
-    }
     assert_eq!(all(choices, |page| by_property(store, GROUP, name, &value, page)), with);
 }
 

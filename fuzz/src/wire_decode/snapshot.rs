@@ -10,7 +10,8 @@ use kotoba_db_cluster::{
         RequestId, Value, applied,
         digest::full_digest,
         group_prefix,
-        read::{Page, by_property, edges_by_label, entity, history, in_edges, living, out_edges},
+        migrate::fixture::old_rows,
+        read::{Page, by_property, edges_by_label, entity, history, in_edges, live_of_kind, out_edges},
         snapshot::{export, import},
     },
     raft::{GroupId, Index, Position, Term},
@@ -44,15 +45,15 @@ pub(super) fn stream(bytes: &[u8], situations: &mut Situations) -> Option<()> {
 
 /// A real state's stream.
 pub(crate) fn sample_stream() -> Vec<u8> {
-    sample(FeatureLevel::FIRST).concat()
+    stream_of(1, &SAMPLES[0].1, Position::new(Index(40), Term(1)))
 }
 
-/// Versions of streams, and the level at which a state is written so.
-const VERSIONS: [(u8, FeatureLevel); 2] = [(1, FeatureLevel::FIRST), (2, FeatureLevel::CURRENT)];
-
-/// The rows of the sample in each stream version.
-static SAMPLES: LazyLock<[(u8, Vec<Row>); 2]> =
-    LazyLock::new(|| VERSIONS.map(|(version, level)| (version, rows_in(&sample(level)))));
+/// The rows of the sample in each stream version. Version 1 is the layout of release 0.1.
+static SAMPLES: LazyLock<[(u8, Vec<Row>); 2]> = LazyLock::new(|| {
+    let old = old_rows(&sample(FeatureLevel::FIRST), GROUP).expect("in memory");
+    let without_group = old.into_iter().map(|(key, row)| (key[4..].to_vec(), row));
+    [(1, without_group.collect()), (2, rows_in(&exported(&sample(FeatureLevel::CURRENT))))]
+});
 
 /// Mutates a real state's rows under valid checksums. If the import accepts them, reads and commands may fail but must not panic.
 pub(super) fn rows(mut choices: Choices<'_>, situations: &mut Situations) -> Option<()> {
@@ -72,18 +73,11 @@ pub(super) fn rows(mut choices: Choices<'_>, situations: &mut Situations) -> Opt
         return None;
     };
     let (digest, count) = full_digest(&store, GROUP).expect("in memory");
-    assert_eq!((digest, count), (header.digest, rows.len() as u64), "what was imported is what was sent");
-    let export = exported(&store);
-    let stored = rows_in(&export);
-    assert_eq!(stored.len(), rows.len(), "every imported row is exported");
-    // A varint with padding is stored without it.
-    let normalised = rows.iter().zip(stored).map(|((key, sent), (_, stored))| {
-        let sum = |value: &[u8]| snapshot_item_sum(version, key, value);
-        let was_padded = version == 2 && stored.len() < sent.len() && sum(&stored) == sum(sent);
-        (key.clone(), if was_padded { stored } else { sent.clone() })
-    });
-    let expected = stream_of(version, &Vec::from_iter(normalised), header.position);
-    assert_eq!(export.concat(), expected, "an imported stream is exported unchanged");
+    assert_eq!(digest, header.digest, "what was imported is what was sent");
+    if version == 2 {
+        assert_eq!(count, rows.len() as u64, "every row is imported");
+        check_round_trip(&store, &rows, header.position);
+    }
     assert_eq!(applied(&store, GROUP).expect("in memory").map(|applied| applied.digest), Some(digest));
     situations.reach(if changes == 0 {
         "a snapshot imported"
@@ -97,8 +91,22 @@ pub(super) fn rows(mut choices: Choices<'_>, situations: &mut Situations) -> Opt
     Some(())
 }
 
-/// The stream of a state with every kind of row: nodes, edges, versions, generations, sessions.
-fn sample(level: FeatureLevel) -> Vec<Vec<u8>> {
+fn check_round_trip(store: &MemoryStore, rows: &[Row], position: Position) {
+    let export = exported(store);
+    let stored = rows_in(&export);
+    assert_eq!(stored.len(), rows.len(), "every imported row is exported");
+    // A varint with padding is stored without it.
+    let normalised = rows.iter().zip(stored).map(|((key, sent), (_, stored))| {
+        let sum = |value: &[u8]| snapshot_item_sum(2, key, value);
+        let was_padded = stored.len() < sent.len() && sum(&stored) == sum(sent);
+        (key.clone(), if was_padded { stored } else { sent.clone() })
+    });
+    let expected = stream_of(2, &Vec::from_iter(normalised), position);
+    assert_eq!(export.concat(), expected, "an imported stream is exported unchanged");
+}
+
+/// A state with every kind of row: nodes, edges, versions, generations, sessions.
+fn sample(level: FeatureLevel) -> MemoryStore {
     let store = MemoryStore::new();
     let start = Position::new(Index(1), Term(1));
     let mut machine = GraphMachine::create_at_level(&store, GROUP, start, level).expect("in memory");
@@ -106,7 +114,7 @@ fn sample(level: FeatureLevel) -> Vec<Vec<u8>> {
     let entries: Vec<_> =
         (2..).map(Index).zip(&payloads).map(|(at, bytes)| (at, Term(1), &bytes[..])).collect();
     machine.apply_batch(&store, &entries).expect("in memory");
-    exported(&store)
+    store
 }
 
 fn exported(store: &MemoryStore) -> Vec<Vec<u8>> {
@@ -264,7 +272,7 @@ fn read_all(store: &MemoryStore, rows: &[Row]) {
         let _ = in_edges(store, GROUP, cid, Some("l"), &page);
     }
     let _ = edges_by_label(store, GROUP, "l", &page);
-    let _ = living(store, GROUP, &page);
+    let _ = live_of_kind(store, GROUP, None, &page);
     let _ = by_property(store, GROUP, "x", &Value::Int(1), &page);
 }
 

@@ -4,6 +4,7 @@
 //! The same disk also tests stores that run out of space.
 
 mod disk;
+mod journaled;
 
 use std::{
     collections::BTreeMap,
@@ -20,9 +21,7 @@ use std::{
 
 use kotoba_db_cluster::{
     raft::GroupId,
-    storage::graph_store::{
-        Batch, FjallStore, GraphStore, KeyRange, Order, StoreError, StoreOptions, TablesOptions, TablesStore,
-    },
+    storage::graph_store::{Batch, GraphStore, KeyRange, Order, StoreError, TablesOptions, TablesStore},
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
@@ -178,10 +177,6 @@ fn open_tables(directory: &Path) -> Result<TablesStore, StoreError> {
 
 fn open_default(directory: &Path) -> Result<TablesStore, StoreError> {
     TablesStore::open(directory, &TablesOptions::default())
-}
-
-fn open_fjall(directory: &Path) -> Result<FjallStore, StoreError> {
-    FjallStore::open(directory, &StoreOptions::default())
 }
 
 /// How many of a few flushes blocked others. Concurrent reads and commits must finish before the flush does.
@@ -371,7 +366,7 @@ fn a_store_bears_what_a_disk_does() {
     the_disk_is_full_when_only_a_merge_could_help_and_has_no_room();
     nothing_is_written_to_tables_that_others_have_replaced();
     assert_eq!(flushes_waited_for(open_default, Duration::from_secs(60)), 0, "nobody waits for a flush");
-    assert_ne!(flushes_waited_for(open_fjall, Duration::from_secs(2)), 0, "those who wait go unnoticed");
+    assert_ne!(flushes_waited_for(journaled::open, Duration::from_secs(2)), 0, "those who wait go unnoticed");
     let written = bytes_written(open_default);
     println!("bytes written for each byte of a row: {written:.2}");
     assert!(written < 1.2, "a row is written once, not {written} times");
@@ -392,7 +387,7 @@ fn opens_after_every_loss_of_power() {
 
     // The check must catch a store whose own journal is flushed only now and then.
     let found = (1..=8).any(|seed| {
-        let losses = lose_power(seed, 2, false, open_fjall);
+        let losses = lose_power(seed, 2, false, journaled::open);
         !losses.faults.into_inner().expect("nobody panics with it").is_empty()
     });
     assert!(found, "a journal with holes goes unnoticed");

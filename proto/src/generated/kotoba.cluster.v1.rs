@@ -1284,6 +1284,9 @@ pub struct Hello {
     /// Random bytes that are drawn at each start, so that no proof outlives the process that it was made for.
     #[prost(bytes = "bytes", tag = "18")]
     pub nonce: ::prost::bytes::Bytes,
+    /// The feature level at which its cluster was founded. 0: the first.
+    #[prost(uint32, tag = "19")]
+    pub founding_level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GenesisMember {

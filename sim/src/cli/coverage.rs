@@ -15,29 +15,6 @@ const SHORT_FACTOR: u64 = 10;
 /// Short runs end before these happen.
 const NOT_IN_SHORT_RUNS: [Situation; 2] = [Situation::ReadInherited, Situation::TornSegment];
 
-/// These need the highest feature level from the start.
-const NOT_IN_UPGRADES: [&str; 19] = [
-    "archives-restored",
-    "backups-among-faults",
-    "backups-restored",
-    "erasures-beside-writers",
-    "erasures-checked",
-    "erasures-resumed",
-    "feeds-compared",
-    "horizons-raised",
-    "hot-keys-contended",
-    "mistakes-refused",
-    "past-states-compared",
-    "rebuilds-completed",
-    "rebuilds-waiting-for-room",
-    "reverts-beside-writers",
-    "reverts-committed",
-    "reverts-refused",
-    "revivals-after-a-purge",
-    "searches-replayed",
-    "shared-timestamps-refused",
-];
-
 /// Runs of the whole program with transactions have fewer faults of storage, and seldom other clients.
 const TRANSACTIONS_FACTOR: u64 = 12;
 
@@ -88,20 +65,16 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
         }
         Engine::Madsim => {
             let factor = if subject.has_transactions() { TRANSACTIONS_FACTOR } else { 1 };
-            // Two in five upgrades begin without constraints and single writes, or without transactions.
-            let upgrade_factor = if subject.upgrade { 4 } else { 1 };
             let mut table = EXPECTED.map(|(name, seeds)| (name, seeds * factor)).to_vec();
             if !subject.has_transactions() && !subject.upgrade {
                 table.extend(EXPECTED_OF_DRILLS.map(|name| (name, 50)));
             }
-            let is_drawn = |(name, _): &&(&str, u64)| !subject.upgrade || !NOT_IN_UPGRADES.contains(name);
             table.extend(
                 EXPECTED_OF_TRANSACTIONS
                     .iter()
                     .filter(|_| subject.has_transactions())
-                    .filter(is_drawn)
                     .filter(|(name, _)| !subject.databases || !name.starts_with("rebuilds-"))
-                    .map(|&(name, seeds)| (name, seeds * upgrade_factor)),
+                    .copied(),
             );
             table.extend(
                 EXPECTED_OF_DATABASES

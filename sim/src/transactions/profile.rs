@@ -1,9 +1,20 @@
 //! The sizes, rates and timeouts of one run. Rates are per thousand, and times are in scheduler steps.
 
+use kotoba_db_cluster::FeatureLevel;
+
 use crate::choice::{Chooser, Topic};
 
-/// A step that no run reaches. The upgrade begins when the faults end.
-const UNTIL_FAULTS_END: u64 = u32::MAX as u64;
+/// A rise of the feature level.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Upgrade {
+    pub(crate) from: FeatureLevel,
+    /// The steps between the start of the clients and the rise.
+    pub(crate) delay: u64,
+}
+
+/// No client is served before the cluster's level has risen, but the partitions lag.
+const MIGRATION: Option<Upgrade> = Some(Upgrade { from: FeatureLevel::STAGED_COMMITS, delay: 0 });
+const ROLLING_UPGRADE: Option<Upgrade> = Some(Upgrade { from: FeatureLevel::OLDEST_SERVED, delay: 3_000 });
 
 /// Which nodes lead the partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +43,8 @@ pub(crate) struct Profile {
     pub(crate) topology: Topology,
     pub(crate) mix: Mix,
     pub(crate) partitions: usize,
-    /// The step after the start of the clients at which the feature level rises to have change rows. `None`: it has them already.
-    pub(crate) upgrade: Option<u64>,
+    /// `None`: the cluster has the current feature level.
+    pub(crate) upgrade: Option<Upgrade>,
     pub(crate) clients: u32,
     /// Graph nodes that may exist. Few give conflicts, and many fill pages.
     pub(crate) nodes: usize,
@@ -89,12 +100,12 @@ impl Profile {
             Rebalancing => &[Full, Points, Points, Points],
         };
         let stalls = if topology == Distributed { [0, 0, 200] } else { [0, 400, 800] };
-        let profile = Self {
+        Self {
             topology,
             mix: choices.one_of(topic, 20, mixes),
             stalls: choices.one_of(topic, 21, &stalls),
             partitions: choices.one_of(topic, 1, &[2, 3, 3, 1]),
-            upgrade: choices.one_of(topic, 22, &[None, None, None, Some(0), Some(1_500), Some(6_000)]),
+            upgrade: choices.one_of(topic, 22, &[None, None, None, MIGRATION, MIGRATION, ROLLING_UPGRADE]),
             clients: choices.one_of(topic, 2, &[3, 4, 6]),
             nodes: choices.one_of(topic, 3, &[3, 4, 6, 6, 10, 24]),
             values: choices.one_of(topic, 4, &[2, 2, 4]),
@@ -117,21 +128,6 @@ impl Profile {
             delays: choices.one_of(topic, 17, &[0, 40, 150]),
             duplicates: choices.one_of(topic, 18, &[0, 50, 300]),
             lost_responses: choices.one_of(topic, 19, &[0, 30, 120]),
-        };
-        if choices.chance(topic, 65, 100) { profile.before_upgrade() } else { profile }
-    }
-
-    /// Below the level of change rows, a one-phase commit needs point reads in the partition that it writes.
-    /// Other runs leave that level before such a commit meets a two-phase one.
-    const fn before_upgrade(self) -> Self {
-        Self {
-            upgrade: Some(UNTIL_FAULTS_END),
-            mix: Mix::WriteSkew,
-            partitions: 2,
-            nodes: 4,
-            singles: 150,
-            overtaken_commits: 400,
-            ..self
         }
     }
 }

@@ -51,8 +51,8 @@ pub(crate) struct World {
     pub(crate) append_counts: AppendCounts,
     /// The partition that another node leads, whose appends are not counted.
     pub(crate) remote: Option<usize>,
-    /// Whether the cluster has the feature level of change rows. Its partitions get there later.
-    pub(crate) has_change_rows: bool,
+    /// The cluster's feature level. Its partitions get there later.
+    pub(crate) level: kotoba_db_cluster::FeatureLevel,
     /// Proposals to all partitions so far.
     proposals: u64,
 }
@@ -80,7 +80,7 @@ impl World {
             has_isolated_reader: false,
             append_counts: AppendCounts::default(),
             remote: None,
-            has_change_rows: profile.upgrade.is_none(),
+            level: profile.upgrade.map_or(kotoba_db_cluster::FeatureLevel::CURRENT, |upgrade| upgrade.from),
             proposals: 0,
         }
     }

@@ -158,7 +158,7 @@ fn versions(
 /// If the store fails or a row is inconsistent.
 pub(super) fn audit(view: &dyn ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
     let (mut digest, mut items, mut failure) = (0_u128, 0, None);
-    let mut builder = Builder::new(group, false);
+    let mut builder = Builder::new(group);
     let mut expected =
         Expected { collecting: Horizon::of(view, group)?.cursor_timestamp(), ..Expected::default() };
     scan(view, group, None, &mut |key, value| {

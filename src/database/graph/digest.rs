@@ -1,8 +1,8 @@
 //! The state digest of a group: an incremental, order-independent hash.
 //!
 //! The digest is the wrapping sum of 128 bits of BLAKE3 for each item of the state. So a batch updates it from the rows that it touches,
-//! and replicas that batch the same log differently agree. It detects accidents (an apply bug, a flipped bit), not forgery. The items
-//! depend on the feature level: see `docs/internals/graph-format.md`.
+//! and replicas that batch the same log differently agree. It detects accidents (an apply bug, a flipped bit), not forgery. For the
+//! items, see `docs/internals/graph-format.md`.
 
 use std::ops::ControlFlow;
 
@@ -73,15 +73,8 @@ pub(crate) fn counts(key: &[u8]) -> bool {
 /// If the store fails, or rows contradict each other.
 pub fn full_digest(view: &impl ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
     let state = State::of(view, group)?;
-    if state != State::Rows {
-        let (digest, items) = content::audit(view, group)?;
-        match state {
-            State::Released { content } if content != digest => {
-                return Err(StoreError::Damaged("the digest of a group's contents"));
-            }
-            State::Content => return Ok((digest, items)),
-            _ => {}
-        }
+    if state == State::Content {
+        return content::audit(view, group);
     }
     let (mut digest, mut rows) = (0_u128, 0_u64);
     state.scan(view, group, None, &mut |key, value| {

@@ -107,10 +107,10 @@ impl Applying<'_> {
                     creation,
                     self.activation,
                     &mut self.overlay,
-                    &mut self.sums,
+                    &mut self.digest,
                 );
             } else {
-                Stored::write_node(self.group, cid, block, creation, &mut self.overlay, &mut self.sums);
+                Stored::write_node(self.group, cid, block, creation, &mut self.overlay, &mut self.digest);
                 self.live_nodes.add(cid);
             }
             self.log_change(cid, if edge.is_some() { Kind::Edge } else { Kind::Node }, when, None);

@@ -1,8 +1,7 @@
 //! A partition's feature level, which enables new formats from a log index on.
 //!
 //! When the cluster's level rises, each partition's leader proposes it. Until that entry is applied, replicas treat new kinds of entries as
-//! malformed, like the released program. The level is a row of the state. The first level has no such row, so its rows, digest and
-//! snapshots equal those of the released program.
+//! malformed. The level is a row of the state, which the first level lacks.
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;

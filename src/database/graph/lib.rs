@@ -27,6 +27,7 @@ mod cursor;
 pub mod cut;
 mod dag_cbor;
 pub mod digest;
+mod entry;
 #[doc(hidden)]
 pub mod feed;
 #[doc(hidden)]
@@ -42,6 +43,8 @@ mod level;
 mod live_nodes;
 mod machine;
 #[doc(hidden)]
+pub mod migrate;
+#[doc(hidden)]
 pub mod mvcc;
 #[doc(hidden)]
 pub mod numeric_id;
@@ -53,7 +56,6 @@ mod packed_edge;
 pub mod read;
 #[doc(hidden)]
 pub mod read_set;
-mod released;
 mod rows;
 #[cfg(feature = "node")]
 #[doc(hidden)]
@@ -97,9 +99,7 @@ pub use self::{
 };
 #[cfg(feature = "node")]
 #[doc(hidden)]
-pub use self::{
-    layout::has_legacy_layout, live_nodes::SharedLiveNodes, machine::ApplyResult, transaction::clock_of,
-};
+pub use self::{live_nodes::SharedLiveNodes, machine::ApplyResult, transaction::clock_of};
 #[doc(hidden)]
 pub mod archive;
 #[doc(hidden)]

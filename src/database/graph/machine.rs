@@ -4,42 +4,37 @@
 //! nodes. A batch of entries commits its effects, the applied position and the digest atomically, so a restart can replay entries but never
 //! applies one twice. An entry sees the effects of earlier ones in its batch.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::Wrapping,
+};
 
 use bytes::Bytes;
 pub use kotoba_base::limits::ENTITY_BYTES_MAX;
 use kotoba_base::{hashed::HashSet, level::FeatureLevel};
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
 use kotoba_placement::GroupIdExt as _;
-use kotoba_store::graph_store::{Batch, GraphStore, StoreError, clear_prefix};
+use kotoba_store::graph_store::{Batch, GraphStore, StoreError};
 use kotoba_txn::{self as txn, Attempt, Timestamp};
-use serde::de::DeserializeOwned;
 
 use crate::{
     Cid, Kind,
     changes::{Activation, ChangeRow},
-    command::{
-        Decoded, KIND_ADVANCE, KIND_COMMIT_HEADER, KIND_COPY, KIND_DEFINE, KIND_EXTRAS, KIND_SEAL, VerifyId,
-        split_prefix,
-    },
+    command::{KIND_ADVANCE, VerifyId, split_prefix},
     commit::{Author, Preamble},
     digest::{counts, row_sum},
+    entry::Entry,
     guard::{CommitHeader, Defined},
     history::{HistoryEntry, Horizon, Sweep},
-    import::ImportEntry,
-    keys,
-    layout::{self, State},
-    level,
+    layout, level,
     live_nodes::LiveNodeCache,
-    numeric_id,
+    migrate, numeric_id,
     outcome::{GraphError, Outcome},
     overlay::Overlay,
-    released,
     rows::{self, Applied, When},
     seal::Seal,
     session::{Admission, Request, Sessions},
-    single::{Extras, Report},
-    stored::Sums,
+    single::Report,
     transaction::{self, Answer},
 };
 
@@ -74,8 +69,6 @@ pub enum ApplyResult {
 pub struct GraphMachine {
     group: GroupId,
     applied: Applied,
-    /// The content digest. The first level maintains it beside its own digest.
-    content: u128,
     level: FeatureLevel,
     activation: Option<Activation>,
     horizon: Horizon,
@@ -107,7 +100,7 @@ impl GraphMachine {
     /// # Errors
     /// If the store fails. Whether the state was created is then unknown.
     pub fn create<S: GraphStore>(store: &S, group: GroupId, position: Position) -> Result<Self, StoreError> {
-        Self::create_at_level(store, group, position, FeatureLevel::FIRST)
+        Self::create_at_level(store, group, position, FeatureLevel::CURRENT)
     }
 
     /// Like [`GraphMachine::create`], at a feature level that every replica supports.
@@ -132,44 +125,33 @@ impl GraphMachine {
         level: FeatureLevel,
         next_id: Option<u64>,
     ) -> Result<Self, StoreError> {
-        let (mut batch, mut sums) = (Batch::new(), Sums::new(true));
+        let (mut batch, mut digest) = (Batch::new(), Wrapping(0));
         if let Some(serial) = next_id {
             let (key, row) = (numeric_id::next_key(group).to_vec(), serial.to_le_bytes().to_vec());
-            sums.add(row_sum(&key, &row));
+            digest += row_sum(&key, &row);
             batch.put(key, row);
         }
         if level > FeatureLevel::FIRST {
             let activation = Activation { index: position.index, floor: Timestamp::ZERO };
             let activation = (level >= FeatureLevel::CHANGE_ROWS).then_some(activation);
             let (key, row) = (level::key(group), level::row_with(level, activation));
-            sums.add(row_sum(&key, &row));
+            digest += row_sum(&key, &row);
             batch.put(key, row);
         }
-        let (layout, digest) = layout::row(level, sums);
-        batch.put(layout::key(group), layout);
-        batch.put(Applied::key(group), Applied { position, digest }.encode());
+        batch.put(layout::key(group), layout::ROW);
+        batch.put(Applied::key(group), Applied { position, digest: digest.0 }.encode());
         store.commit(batch)?;
         Self::open(store, group)
     }
 
-    /// Opens a group's stored state, and converts rows of release 0.1.
+    /// Opens a group's stored state, and migrates that of an earlier release.
     ///
     /// # Errors
     /// [`StoreError::NoState`] if the store has no complete state of the group.
     pub fn open<S: GraphStore>(store: &S, group: GroupId) -> Result<Self, StoreError> {
-        if State::of(store, group)? == State::Rows {
-            convert(store, group)?;
-        }
-        // Cleans up after an interrupted conversion or import.
-        released::clear(store, group)?;
-        store.drop_group(released::staging_group(group))?;
-        keys::fill(store, group)?;
+        migrate::run(store, group)?;
         let (defined, reports) = (Defined::of(store, group)?, Vec::new());
         let applied = rows::applied(store, group)?.ok_or(StoreError::NoState(group.0))?;
-        let content = match State::of(store, group)? {
-            State::Released { content } => content,
-            State::Rows | State::Content => applied.digest,
-        };
         let level = level::level_of(store, group)?;
         // Only below that level can a released program have written to the store.
         if level < FeatureLevel::NUMERIC_IDS {
@@ -181,7 +163,6 @@ impl GraphMachine {
         Ok(Self {
             group,
             applied,
-            content,
             level,
             activation: level::activation_of(store, group)?,
             horizon: Horizon::of(store, group)?,
@@ -326,7 +307,7 @@ impl GraphMachine {
             index: position.index,
             live_nodes: &self.live_nodes,
             overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key), capacity),
-            sums: Sums::new(self.level == FeatureLevel::FIRST),
+            digest: Wrapping(self.applied.digest),
         };
         for (index, term, payload) in entries {
             // State Machine Safety: each index is applied once, in order.
@@ -340,45 +321,18 @@ impl GraphMachine {
             }
         }
         self.sessions.save(&mut applying.overlay);
-        let (level, clock, mut sums) = (applying.level, applying.clock, applying.sums);
+        let (level, clock) = (applying.level, applying.clock);
         let (activation, seal, next_id) = (applying.activation, applying.seal, applying.next_id);
         let (mut batch, plain) = applying.overlay.finish();
-        sums.add(plain);
-        let sums = Sums {
-            content: self.content.wrapping_add(sums.content),
-            released: sums.released.map(|released| self.applied.digest.wrapping_add(released)),
-        };
-        let digest = if self.level == FeatureLevel::FIRST {
-            let (layout, digest) = layout::row(level, sums);
-            batch.put(layout::key(self.group), layout);
-            digest
-        } else {
-            sums.content
-        };
-        let applied = Applied { position, digest };
+        let applied = Applied { position, digest: applying.digest.0.wrapping_add(plain) };
         let stored = if mutant!(AppliedIndexStoredLate) { &self.applied } else { &applied };
         stored.write(self.group, &mut batch);
         store.commit(batch)?;
-        (self.applied, self.content, self.level, self.clock) = (applied, sums.content, level, clock);
+        (self.applied, self.level, self.clock) = (applied, level, clock);
         (self.activation, self.seal, self.next_id) = (activation, seal, next_id);
         self.sessions.trim();
         Ok(())
     }
-}
-
-/// Converts a graph from the layout of release 0.1. The old rows stay authoritative until the last commit.
-fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
-    let Some(Applied { position, .. }) = rows::applied(store, group)? else { return Ok(()) };
-    // Cleans up after an interrupted attempt.
-    for table in (rows::NODE..=rows::ENDED).chain(rows::OUT..=rows::CHANGE) {
-        clear_prefix(store, &rows::key(group, table, &[]))?;
-    }
-    let sums = released::convert(store, group, group, &mut |batch| store.commit(batch))?;
-    let (layout, digest) = layout::row(level::level_of(store, group)?, sums);
-    let mut batch = Batch::new();
-    batch.put(layout::key(group), layout);
-    batch.put(Applied::key(group), Applied { position, digest }.encode());
-    store.commit(batch)
 }
 
 /// A batch that is being applied.
@@ -401,8 +355,8 @@ pub(super) struct Applying<'s> {
     pub(super) index: Index,
     pub(super) live_nodes: &'s LiveNodeCache,
     pub(super) overlay: Overlay<'s>,
-    /// The changed entities' contribution to the digests.
-    pub(super) sums: Sums,
+    /// The digest with the changed entities. The overlay sums the other rows.
+    pub(super) digest: Wrapping<u128>,
 }
 
 impl Applying<'_> {
@@ -427,55 +381,37 @@ impl Applying<'_> {
     }
 
     fn command(&mut self, sessions: &mut Sessions, payload: &[u8]) -> Result<ApplyResult, StoreError> {
-        let (extras, command): (Extras, _) = self.prefix(KIND_EXTRAS, payload);
-        match Decoded::of(command) {
-            Ok(Decoded::Verify(id)) => return Ok(ApplyResult::Verify(id)),
-            Ok(Decoded::Execute(_)) if self.is_sealed() => return Ok(ApplyResult::Nothing),
-            Ok(Decoded::Execute(execute)) => {
+        let Some(entry) = Entry::decode(self.group, self.level, payload) else {
+            return Ok(ApplyResult::Operation(Err(GraphError::Malformed), Report::default()));
+        };
+        let is_sealed = self.is_sealed();
+        match entry {
+            Entry::Verify(id) => Ok(ApplyResult::Verify(id)),
+            Entry::Execute(..) | Entry::Define(_) if is_sealed => Ok(ApplyResult::Nothing),
+            Entry::Execute(execute, extras) => {
                 let (outcome, report) = self.operate(sessions, execute, &extras)?;
-                return Ok(ApplyResult::Operation(outcome, report));
+                Ok(ApplyResult::Operation(outcome, report))
             }
-            Err(_) => {}
-        }
-        if let Some(level) = level::of_entry(payload) {
-            return self.raise(level);
-        }
-        if let Some((entry, [])) = split_prefix(KIND_COPY, payload).filter(|_| self.has_commit_ids()) {
-            return Ok(ApplyResult::Transaction(Ok(self.copy(sessions, entry)?)));
-        }
-        if let Some((seal, [])) = split_prefix(KIND_SEAL, payload).filter(|_| self.has_commit_ids()) {
-            return self.raise_seal(seal).map(|()| ApplyResult::Transaction(Ok(txn::Outcome::Done)));
-        }
-        if let (guard, []) = self.prefix(KIND_DEFINE, payload) {
-            if self.is_sealed() {
-                return Ok(ApplyResult::Nothing);
+            Entry::Level(level) => self.raise(level),
+            Entry::Copy(entry) => Ok(ApplyResult::Transaction(Ok(self.copy(sessions, entry)?))),
+            Entry::Seal(seal) => {
+                self.raise_seal(seal).map(|()| ApplyResult::Transaction(Ok(txn::Outcome::Done)))
             }
-            return Ok(ApplyResult::Transaction(Ok(self.define(guard)?)));
-        }
-        if let Some((request, entry)) =
-            HistoryEntry::decode(self.group, payload).filter(|_| self.activation.is_some())
-        {
-            if self.is_sealed() && !(self.is_dropped() && matches!(entry, HistoryEntry::Erase { .. })) {
-                return Ok(ApplyResult::Nothing);
+            Entry::Define(constraints) => Ok(ApplyResult::Transaction(Ok(self.define(constraints)?))),
+            Entry::History(request, entry) => {
+                if is_sealed && !(self.is_dropped() && matches!(entry, HistoryEntry::Erase { .. })) {
+                    return Ok(ApplyResult::Nothing);
+                }
+                // Every outcome is final: a late duplicate must not erase an entity that was created again.
+                self.in_session(sessions, &request, |_| true, |this, _| this.change_history(entry))
             }
-            // Every outcome is final: a late duplicate must not erase an entity that was created again.
-            return self.in_session(sessions, &request, |_| true, |this, _| this.change_history(entry));
+            Entry::Import(request, entry) => {
+                self.in_session(sessions, &request, txn::Outcome::is_final, |this, _| this.import(&entry))
+            }
+            Entry::Transaction(request, header, entry) => {
+                self.transaction(sessions, request.as_ref(), &header, entry)
+            }
         }
-        if let Some((request, entry)) = ImportEntry::decode(payload).filter(|_| self.has_commit_ids()) {
-            return self
-                .in_session(sessions, &request, txn::Outcome::is_final, |this, _| this.import(&entry));
-        }
-        let (header, entry) = self.prefix(KIND_COMMIT_HEADER, payload);
-        match transaction::decode(self.group, self.level, entry).filter(|_| self.has_transactions()) {
-            Some((request, entry)) => self.transaction(sessions, request.as_ref(), &header, entry),
-            None => Ok(ApplyResult::Operation(Err(GraphError::Malformed), Report::default())),
-        }
-    }
-
-    /// Splits off an entry's prefix, if it has one and the level allows it.
-    fn prefix<'p, T: DeserializeOwned + Default>(&self, kind: u8, payload: &'p [u8]) -> (T, &'p [u8]) {
-        let split = split_prefix(kind, payload).filter(|_| self.level >= FeatureLevel::CATALOGUE);
-        split.unwrap_or_else(|| (T::default(), payload))
     }
 
     /// Levels never decrease, and leaders may propose the same one twice.
@@ -507,10 +443,6 @@ impl Applying<'_> {
         if let Some(key) = change.key(self.group, self.activation) {
             change.write(&key, &mut self.overlay);
         }
-    }
-
-    pub(super) fn has_transactions(&self) -> bool {
-        self.level >= FeatureLevel::TRANSACTIONS
     }
 
     fn transaction(

@@ -191,7 +191,7 @@ impl Applying<'_> {
                     block,
                     Creation { when, id },
                     &mut self.overlay,
-                    &mut self.sums,
+                    &mut self.digest,
                 );
                 self.log_change(cid, Kind::Node, when, None);
                 self.live_nodes.add(cid);
@@ -258,7 +258,7 @@ impl Applying<'_> {
                     Creation { when, id },
                     self.activation,
                     &mut self.overlay,
-                    &mut self.sums,
+                    &mut self.digest,
                 );
                 self.log_change(cid, Kind::Edge, when, None);
                 Ok(Ok(Done::new(cid, cid, Change::Created)))
@@ -394,7 +394,7 @@ impl Applying<'_> {
         if deleted && !mutant!(DeletedNodeCachedAsLive) {
             self.live_nodes.remove(identity);
         }
-        entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)?;
+        entity.append(self.group, next, block, &mut self.overlay, &mut self.digest)?;
         Ok(Ok(done))
     }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::{level::FeatureLevel, limits::LABEL_BYTES_MAX};
+use kotoba_base::limits::LABEL_BYTES_MAX;
 use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 
@@ -19,10 +19,8 @@ use crate::{
     dag_cbor,
     history::shared_values,
     keys,
-    level::level_of,
-    released::{self, Entities},
     rows::{self, EDGE, FarEnd, Head, IN, KEY_PREFIX, NODE, OUT, VERSION, label_part},
-    stored::{Later, Stored},
+    stored::{Stored, later_block},
 };
 
 /// The current state of a node or an edge.
@@ -179,7 +177,7 @@ pub fn block(view: &impl ReadView, group: GroupId, cid: Cid) -> Result<Option<By
         return (!entity.head.is_truncated).then(|| entity.first(view).map(|(_, block)| block)).transpose();
     }
     let place = view.get(&rows::version_key(group, cid))?;
-    place.map(|place| Later::at(view, group, &place).map(|version| version.block)).transpose()
+    place.map(|place| later_block(view, group, &place)).transpose()
 }
 
 /// What to return for an entity whose first block was collected or erased, or was never stored.
@@ -418,7 +416,7 @@ pub fn edges_by_label(
     })
 }
 
-/// Scans edges by one endpoint. The cursor is a key of release 0.1, because a reader may switch to or from a node of that release.
+/// Scans edges by one endpoint.
 fn edges(
     view: &dyn ReadView,
     group: GroupId,
@@ -430,24 +428,12 @@ fn edges(
     if of.and_then(|(_, label)| label).is_some_and(|label| label.len() > LABEL_BYTES_MAX) {
         return Ok(PageOf { items: Vec::new(), resume: None });
     }
-    let (range, old) = (edge_range(group, table, of), released::edge_table(table));
-    let within = |mut key: Vec<u8>, table| {
-        if let Some(at) = key.get_mut(KEY_PREFIX - 1) {
-            *at = table;
-        }
-        key
-    };
-    let after = page.after.clone().map(|key| within(key, table));
-    let found = scan(view, &range, after.as_deref(), &mut PageBudget::of(page), size_of_edge, edge)?;
-    Ok(PageOf { resume: found.resume.map(|key| within(key, old)), ..found })
-}
-
-/// All live entities of this group, in the order of their identities' digests. [`live_of_kind`] is much faster.
-///
-/// # Errors
-/// If the store fails or holds a damaged row.
-pub fn living(view: &impl ReadView, group: GroupId, page: &Page) -> Result<PageOf<Entity>, StoreError> {
-    living_by_identity(view, group, page, None, |_| true)
+    // A cursor from the previous release names another table.
+    let after = page
+        .after
+        .as_deref()
+        .map(|key| rows::key(group, table, &[key.get(KEY_PREFIX..).unwrap_or_default()]));
+    scan(view, &edge_range(group, table, of), after.as_deref(), &mut PageBudget::of(page), size_of_edge, edge)
 }
 
 /// All live nodes, edges or both, in storage order.
@@ -486,14 +472,6 @@ pub fn by_keys(
     page: &Page,
 ) -> Result<PageOf<Entity>, StoreError> {
     let is_wanted = |node: &Entity| matches!(&node.detail, Detail::Node { key: Some(key) } if !node.deleted && wanted.contains(key));
-    let is_by_index = match &page.after {
-        Some(after) => rows::table_of(after) == Some(rows::KEYED),
-        None => level_of(view, group)? >= FeatureLevel::CATALOGUE,
-    };
-    if !is_by_index {
-        // A replica without the key index may serve the next page, or has served the previous one.
-        return living_where(view, group, page, Some(Kind::Node), &[], is_wanted, &mut BTreeMap::new());
-    }
     let (mut budget, mut items) = (PageBudget::of(page), Vec::new());
     for prefix in wanted.iter().map(|key| keys::prefix(group, key)).collect::<BTreeSet<_>>() {
         if budget.is_used_up() {
@@ -597,14 +575,6 @@ fn living_where(
     wanted: impl Fn(&Entity) -> bool,
     marked: &mut BTreeMap<Cid, Marks>,
 ) -> Result<PageOf<Entity>, StoreError> {
-    let is_by_identity = match &page.after {
-        Some(after) => rows::table_of(after) == Some(released::FIRST),
-        None => level_of(&view, group)? == FeatureLevel::FIRST,
-    };
-    if is_by_identity {
-        // A replica of release 0.1 may have served the previous page, or may serve the next.
-        return living_by_identity(view, group, page, kind, wanted);
-    }
     let pattern = memchr::memmem::Finder::new(pattern);
     let mut sources = Sources::new(view, group);
     let mut visible = |key: &[u8], row: &[u8]| {
@@ -644,42 +614,6 @@ fn living_where(
         }
     }
     Ok(found)
-}
-
-/// Reads entities one by one.
-fn living_by_identity(
-    view: &dyn ReadView,
-    group: GroupId,
-    page: &Page,
-    kind: Option<Kind>,
-    wanted: impl Fn(&Entity) -> bool,
-) -> Result<PageOf<Entity>, StoreError> {
-    let after = page.after.as_deref().map(|after| after.get(KEY_PREFIX..).unwrap_or_default());
-    let mut entities = Entities::new(view, group, after);
-    let mut budget = PageBudget::of(page);
-    let (mut items, mut last): (Vec<Entity>, Option<Cid>) = (Vec::new(), None);
-    while let Some(Stored { identity, key, head, block }) = entities.next()? {
-        if budget.is_used_up() {
-            let resume = last.map(|last| rows::key(group, released::FIRST, &[last.digest()]));
-            return Ok(PageOf { items, resume });
-        }
-        budget.examined += 1;
-        last = Some(identity);
-        if head.deleted || kind.is_some_and(|kind| kind != head.kind()) {
-            continue;
-        }
-        let entity = entity_of(&key, head, &block)?;
-        let is_visible = wanted(&entity)
-            && match &entity.detail {
-                Detail::Node { .. } => true,
-                Detail::Edge(ends) => lives(&view, group, ends.source, ends.source_generation)?,
-            };
-        if is_visible {
-            budget.note(size_of_entity(&entity));
-            items.push(entity);
-        }
-    }
-    Ok(PageOf { items, resume: None })
 }
 
 /// Checks the generations of sources by a merge join with a scan of edges.

@@ -1,8 +1,8 @@
 //! The Raft snapshot format: a group's whole state as a byte stream.
 //!
 //! The stream is a header, frames of items in key order, and a trailer. Every frame has a CRC-32, and the trailer has the item count and
-//! the digest: see `docs/internals/graph-format.md`. The items of a graph are its contents, or at the first feature level the rows of
-//! release 0.1. Those of any other group, such as the meta group, are its rows.
+//! the digest: see `docs/internals/graph-format.md`. The items of a graph are its contents, and those of any other group, such as
+//! the meta group, are its rows. An import also accepts a graph as the rows of release 0.1.
 //!
 //! An import replaces the group's state. It validates the stream in a first pass, so that a damaged one changes nothing, and writes it in a
 //! second. Between its first and last commit the group has a marker and no applied position. After a crash [`crate::applied`] therefore
@@ -24,7 +24,7 @@ use crate::{
     cut::Cut,
     digest::{counts, row_sum},
     layout::{self, State},
-    level, released,
+    level, migrate,
     rows::{self, Applied, IMPORTING, group_prefix},
     stored::{Builder, Rows},
 };
@@ -101,6 +101,7 @@ enum Stage {
 /// [`StoreError::NoState`] if the group has no complete state there.
 pub fn export<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreError> {
     let Applied { position, digest } = rows::applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
+    let digest = migrate::content_digest(&view, group)?.unwrap_or(digest);
     let header = SnapshotHeader { group, position, digest };
     let state = State::of(&view, group)?;
     Ok(Export::new(view, state, header))
@@ -286,7 +287,7 @@ fn inspect_all(
     if header.group != group {
         return Err(ImportError::OtherGroup(header.group.0));
     }
-    let mut builder = Builder::new(group, false);
+    let mut builder = Builder::new(group);
     let digest = read_items(reader, group, version, |items| {
         for (item, value) in items {
             if item == key {
@@ -313,7 +314,7 @@ fn inspect_all(
     if digest != header.digest {
         return Err(ImportError::Damaged("the digest of the rows is not the header's"));
     }
-    if !group.is_control() && (version == OF_ROWS) != (level == FeatureLevel::FIRST) {
+    if !group.is_control() && version == OF_ROWS && level > FeatureLevel::FIRST {
         return Err(ImportError::Damaged("its feature level does not have such snapshots"));
     }
     Ok((header, version, level))
@@ -329,7 +330,7 @@ pub(super) fn check_item(
     let index = match version {
         OF_CONTENT => content::split_key(key).map(|(_, index)| index),
         _ if header.group.is_control() => None,
-        _ if released::is_item(key) => released::version_index(key, value),
+        _ if migrate::is_item(key) => migrate::version_index(key, value),
         _ => return Err(ImportError::Damaged("a row that no snapshot of this version holds")),
     };
     // History is keyed by log index: the next entry applied must come after every imported version.
@@ -361,14 +362,13 @@ pub fn import_cut<S: GraphStore>(
     cut: &Cut,
 ) -> Result<SnapshotHeader, ImportError> {
     let start = reader.stream_position()?;
-    let (mut header, version, level) = inspect_all(group, reader)?;
+    let (mut header, version, _) = inspect_all(group, reader)?;
     reader.seek(SeekFrom::Start(start + HEADER_BYTES as u64))?;
     if version == OF_ROWS && !group.is_control() {
-        import_released(store, header, reader)?;
-        return Ok(header);
+        return import_legacy(store, header, reader);
     }
     begin(store, group)?;
-    let mut builder = Builder::new(group, false);
+    let mut builder = Builder::new(group);
     let digest = read_items(reader, group, version, |items| {
         let mut batch = Batch::new();
         for (key, value) in items {
@@ -388,29 +388,30 @@ pub fn import_cut<S: GraphStore>(
     }
     let mut batch = Batch::new();
     if version == OF_CONTENT {
-        let (layout, digest) = layout::row(level, builder.sums);
-        header.digest = digest;
-        batch.put(layout::key(group), layout);
+        header.digest = builder.digest.0;
+        batch.put(layout::key(group), layout::ROW);
     }
     finish(store, &header, batch)?;
     Ok(header)
 }
 
 /// Imports a graph in the layout of release 0.1. Its rows are staged in another group until they are validated.
-fn import_released<S: GraphStore>(
+fn import_legacy<S: GraphStore>(
     store: &S,
     header: SnapshotHeader,
     reader: &mut impl Read,
-) -> Result<(), ImportError> {
-    let (group, staging_group) = (header.group, released::staging_group(header.group));
+) -> Result<SnapshotHeader, ImportError> {
+    let mut rows = 0;
+    let (group, staging_group) = (header.group, migrate::staging_group(header.group));
     store.drop_group(staging_group)?;
     let digest = read_items(reader, staging_group, OF_ROWS, |items| {
         let mut batch = Batch::new();
+        rows += items.len() as u64;
         items.into_iter().for_each(|(key, value)| batch.insert(key, value));
         Ok(store.commit(batch)?)
     })?;
-    let trial = released::convert(store, staging_group, group, &mut |_| Ok(()));
-    if digest != header.digest || trial.as_ref().map(|sums| sums.released) != Ok(Some(digest)) {
+    let trial = migrate::convert(store, staging_group, group, &mut |_| Ok(()));
+    if digest != header.digest || trial.as_ref().map(|converted| converted.rows) != Ok(rows) {
         store.drop_group(staging_group)?;
         return Err(match trial {
             Ok(_) | Err(StoreError::Damaged(_)) => ImportError::Damaged("its rows do not make a graph"),
@@ -418,11 +419,12 @@ fn import_released<S: GraphStore>(
         });
     }
     begin(store, group)?;
-    let sums = released::convert(store, staging_group, group, &mut |batch| store.commit(batch))?;
+    let digest = migrate::convert(store, staging_group, group, &mut |batch| store.commit(batch))?.digest;
     store.drop_group(staging_group)?;
-    let mut batch = Batch::new();
-    batch.put(layout::key(group), layout::row(FeatureLevel::FIRST, sums).0);
-    Ok(finish(store, &header, batch)?)
+    let (header, mut batch) = (SnapshotHeader { digest, ..header }, Batch::new());
+    batch.put(layout::key(group), layout::ROW);
+    finish(store, &header, batch)?;
+    Ok(header)
 }
 
 /// Removes the old state. The applied position goes first, so a partial state is never taken for a complete one.
@@ -456,7 +458,7 @@ pub(super) fn take(
         error => error.into(),
     };
     let Some((entity, index)) = content::split_key(key) else {
-        builder.sums.add(row_sum(key, value));
+        builder.digest += row_sum(key, value);
         builder.note(key, value).map_err(refusal)?;
         rows.add(key, &[value]);
         return Ok(());

@@ -2,7 +2,7 @@
 //!
 //! The state machine and all imports write through this module, so that equal contents give equal rows.
 
-use std::{borrow::Cow, ops::ControlFlow};
+use std::{borrow::Cow, num::Wrapping, ops::ControlFlow};
 
 use bytes::Bytes;
 use kotoba_base::limits::LABEL_BYTES_MAX;
@@ -16,7 +16,7 @@ use crate::{
     digest::{id_sum, version_sum},
     history::{Horizon, shared_values},
     index::{self, KeyChange},
-    keys, level, numeric_id, packed_edge, released,
+    keys, level, numeric_id, packed_edge,
     rows::{self, Creation, FarEnd, Head, Origin, VersionItem, When},
 };
 
@@ -44,33 +44,6 @@ impl Rows for Batch {
     }
 }
 
-/// Deltas of a state's digests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sums {
-    /// For the content digest.
-    pub(crate) content: u128,
-    /// For the digest of release 0.1, if that is maintained.
-    pub(crate) released: Option<u128>,
-}
-
-impl Sums {
-    pub(crate) fn new(with_released: bool) -> Self {
-        Self { content: 0, released: with_released.then_some(0) }
-    }
-
-    /// Adds to both digests.
-    pub(crate) fn add(&mut self, sum: u128) {
-        self.content = self.content.wrapping_add(sum);
-        self.add_released(|| sum);
-    }
-
-    fn add_released(&mut self, sum: impl FnOnce() -> u128) {
-        if let Some(released) = &mut self.released {
-            *released = released.wrapping_add(sum());
-        }
-    }
-}
-
 /// A decoded entity row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stored {
@@ -82,24 +55,12 @@ pub(crate) struct Stored {
     pub(crate) block: Bytes,
 }
 
-/// A version that is not the first one of its entity.
-#[derive(Clone, Debug)]
-pub(crate) struct Later {
-    pub(crate) kind: Kind,
-    pub(crate) index: Index,
-    pub(crate) block: Bytes,
-}
-
-impl Later {
-    /// The version that a row of [`rows::VERSION`] leads to.
-    pub(crate) fn at(view: &dyn ReadView, group: GroupId, place: &[u8]) -> Result<Self, StoreError> {
-        let (index, key) = rows::parse_version_row(group, place)?;
-        let row = view.get(&key)?.ok_or(StoreError::Damaged("the entity of a version"))?;
-        let identity = Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?);
-        let entity = Stored::of_row(identity, key, &row)?;
-        let (_, block) = entity.version_at(index, &mut |key| view.get(key))?;
-        Ok(Self { kind: entity.head.kind(), index, block })
-    }
+/// The block of the version that a row of [`rows::VERSION`] leads to.
+pub(crate) fn later_block(view: &dyn ReadView, group: GroupId, place: &[u8]) -> Result<Bytes, StoreError> {
+    let (index, key) = rows::parse_version_row(group, place)?;
+    let row = view.get(&key)?.ok_or(StoreError::Damaged("the entity of a version"))?;
+    let identity = Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?);
+    Ok(Stored::of_row(identity, key, &row)?.version_at(index, &mut |key| view.get(key))?.1)
 }
 
 /// The metadata of a new version.
@@ -255,9 +216,9 @@ impl Stored {
         block: Bytes,
         creation: Creation,
         rows: &mut impl Rows,
-        sums: &mut Sums,
+        digest: &mut Wrapping<u128>,
     ) -> Self {
-        Self::write_node(group, identity, &block, creation, rows, sums);
+        Self::write_node(group, identity, &block, creation, rows, digest);
         Self { identity, key: rows::node_key(group, identity), head: Head::first(creation, None), block }
     }
 
@@ -268,12 +229,12 @@ impl Stored {
         block: &[u8],
         creation: Creation,
         rows: &mut impl Rows,
-        sums: &mut Sums,
+        digest: &mut Wrapping<u128>,
     ) {
         let key = rows::cid_key(group, rows::NODE, identity);
         let head = Head::first(creation, None);
         rows.set(&key, &head.row(block, &mut [0; _]), true);
-        Self::begin(group, identity, &key, &head, block, rows, sums);
+        Self::begin(group, identity, &key, &head, block, rows, digest);
         if let Ok(Some(key)) = NodeBlock::key_of(block) {
             rows.add(&keys::row_key(group, key, identity), &[]);
         }
@@ -288,7 +249,7 @@ impl Stored {
         creation: Creation,
         activation: Option<Activation>,
         rows: &mut impl Rows,
-        sums: &mut Sums,
+        digest: &mut Wrapping<u128>,
     ) -> Self {
         let target = FarEnd::of(edge);
         let head = Head::first(creation, Some(target));
@@ -299,7 +260,7 @@ impl Stored {
             Some(packed) => rows.set(&key, &[&packed], true),
             None => rows.set(&key, &head.row(&block, &mut [0; _]), true),
         }
-        Self::begin(group, identity, &key, &head, &block, rows, sums);
+        Self::begin(group, identity, &key, &head, &block, rows, digest);
         Self { identity, key, head, block }
     }
 
@@ -323,7 +284,7 @@ impl Stored {
         (version, block): (&VersionBlock, Bytes),
         creation: Creation,
         rows: &mut impl Rows,
-        sums: &mut Sums,
+        digest: &mut Wrapping<u128>,
     ) -> Result<Self, StoreError> {
         let head = Head {
             deleted: version.deleted,
@@ -335,14 +296,14 @@ impl Stored {
             ..Head::first(creation, origin.target)
         };
         let entity = Self { identity: version.identity, key, head, block };
-        entity.write_truncated(group, rows, sums).map(|()| entity)
+        entity.write_truncated(group, rows, digest).map(|()| entity)
     }
 
     fn write_truncated(
         &self,
         group: GroupId,
         rows: &mut impl Rows,
-        sums: &mut Sums,
+        digest: &mut Wrapping<u128>,
     ) -> Result<(), StoreError> {
         let (head, identity) = (&self.head, self.identity);
         if let Some(target) = head.target {
@@ -358,7 +319,7 @@ impl Stored {
         head.id.inspect(|id| rows.add(&numeric_id::row_key(group, *id, identity), &[]));
         self.index_version(group, self.version(), head.index, rows);
         let sum = version_sum(self.version(), head.when()).wrapping_add(id_sum(&self.key, head.id));
-        sums.content = sums.content.wrapping_add(sum);
+        *digest += sum;
         Ok(())
     }
 
@@ -378,17 +339,13 @@ impl Stored {
         head: &Head,
         block: &[u8],
         rows: &mut impl Rows,
-        sums: &mut Sums,
+        digest: &mut Wrapping<u128>,
     ) {
         if let Some(id) = head.id.or_else(|| numeric_id::in_block(block)) {
             rows.add(&numeric_id::row_key(group, id, identity), &[]);
         }
         let sum = version_sum(identity, head.when()).wrapping_add(id_sum(key, head.id));
-        sums.content = sums.content.wrapping_add(sum);
-        sums.add_released(|| {
-            let (key, head, block) = (key.to_vec(), head.clone(), Bytes::copy_from_slice(block));
-            released::sum_of_first(&Self { identity, key, head, block })
-        });
+        *digest += sum;
     }
 
     /// Writes a later version. Both blocks must be valid.
@@ -401,7 +358,7 @@ impl Stored {
         next: Next,
         block: Bytes,
         rows: &mut impl Rows,
-        sums: &mut Sums,
+        digest: &mut Wrapping<u128>,
     ) -> Result<(), StoreError> {
         let Next { version, generation, deleted, when, activation } = next;
         let timestamp = activation.and_then(|activation| activation.timestamp_of(when));
@@ -425,7 +382,7 @@ impl Stored {
                 (KeyChange::Removed, None) => {}
             });
         }
-        let (was_deleted, before) = (self.head.deleted, sums.released.map(|_| self.head.clone()));
+        let was_deleted = self.head.deleted;
         (self.head.version, self.head.generation) = (Some(version), generation);
         self.head.deleted = deleted;
         self.head.set_when(when);
@@ -447,8 +404,7 @@ impl Stored {
                 );
             }
         }
-        sums.content = sums.content.wrapping_add(version_sum(version, when));
-        before.inspect(|before| sums.add_released(|| released::sum_of_change(before, self)));
+        *digest += version_sum(version, when);
         Ok(())
     }
 }
@@ -460,18 +416,12 @@ pub(crate) struct Builder {
     pub(crate) last: Option<Stored>,
     pub(crate) activation: Option<Activation>,
     pub(crate) horizon: Horizon,
-    pub(crate) sums: Sums,
+    pub(crate) digest: Wrapping<u128>,
 }
 
 impl Builder {
-    pub(crate) fn new(group: GroupId, with_released: bool) -> Self {
-        Self {
-            group,
-            last: None,
-            activation: None,
-            horizon: Horizon::default(),
-            sums: Sums::new(with_released),
-        }
+    pub(crate) fn new(group: GroupId) -> Self {
+        Self { group, last: None, activation: None, horizon: Horizon::default(), digest: Wrapping(0) }
     }
 
     /// Records an item that is not a version. The feature level and the horizon precede all versions, and determine which have change rows.
@@ -556,7 +506,7 @@ impl Builder {
             (&version, block),
             creation,
             rows,
-            &mut self.sums,
+            &mut self.digest,
         )?);
         Ok(())
     }
@@ -597,7 +547,7 @@ impl Builder {
         rows: &mut impl Rows,
     ) -> Result<(), StoreError> {
         let damaged = StoreError::Damaged("a version that cannot follow the one before it");
-        let (group, sums, when) = (self.group, &mut self.sums, creation.when);
+        let (group, digest, when) = (self.group, &mut self.digest, creation.when);
         let decoded = decode_storable(&block)?;
         let version = Cid::of(&block);
         // An entity has one first block. A second one would overwrite its row and lose the versions before it.
@@ -616,10 +566,10 @@ impl Builder {
                     return Err(damaged);
                 }
                 let next = Next { version, generation, deleted, when, activation: self.activation };
-                last.append(group, next, block, rows, sums)
+                last.append(group, next, block, rows, digest)
             }
             (Block::Node(_), None) if rows::node_key(group, version) == key => {
-                self.last = Some(Stored::begin_node(group, version, block, creation, rows, sums));
+                self.last = Some(Stored::begin_node(group, version, block, creation, rows, digest));
                 Ok(())
             }
             (Block::Edge(edge), None) if rows::out_key(group, edge.source, &edge.label, version) == key => {
@@ -630,7 +580,7 @@ impl Builder {
                     creation,
                     self.activation,
                     rows,
-                    sums,
+                    digest,
                 ));
                 Ok(())
             }

@@ -49,12 +49,7 @@ pub trait Environment: Debug + Send + Sync {
     fn search_indexes(&self) -> Result<Vec<SearchIndex>, ClusterError>;
 
     /// A key that no other entity has.
-    fn entity_key(&self, has_numeric_id: bool) -> BoxFuture<'_, Result<String, ClusterError>>;
-
-    /// Whether all members can read allocated ids, whatever the feature level.
-    fn reads_allocated_ids(&self) -> bool {
-        true
-    }
+    fn entity_key(&self) -> BoxFuture<'_, Result<String, ClusterError>>;
 
     fn latest_projection(&self) -> Option<Arc<ProjectionSnapshot>>;
 

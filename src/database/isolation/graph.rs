@@ -7,7 +7,7 @@ use kotoba_query::{
     BoxFuture, EntityKind, EntityRef, Error, Expansion, Failure, GraphAdministration, GraphHost, GraphReads,
     GraphSchema, GraphWrites, Hop, IndexKey, Map, Monitor, Node, NodeFilter, NodeId, Page, Pool,
     PreciseGraph, PreciseRead, Projection, Read, Relationship, RelationshipId, RelationshipsBetween, Schema,
-    SchemaChange, SearchIndex, Unread, Value, scan_for_ids, search::SearchView,
+    SchemaChange, SearchIndex, Unread, Value, search::SearchView,
 };
 
 use crate::{
@@ -131,9 +131,6 @@ impl GraphReads for Transaction {
     }
 
     async fn seek_numeric_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Failure> {
-        if !self.has_allocated_ids() {
-            return Box::pin(scan_for_ids(self, kind, ids)).await;
-        }
         self.with_ids(kind, ids).await.map_err(read_failure)
     }
 
@@ -156,7 +153,7 @@ impl GraphReads for Transaction {
     }
 
     fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
-        (!self.is_read_only() && self.reads.has_conflict_keys()).then_some(self)
+        (!self.is_read_only()).then_some(self)
     }
 }
 

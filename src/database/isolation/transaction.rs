@@ -76,7 +76,7 @@ impl Transaction {
         options: TransactionOptions,
     ) -> Self {
         Self {
-            reads: Reads::new(supervisor.pool(), bound!(options.bytes_max, 3 << 10), options.level),
+            reads: Reads::new(supervisor.pool(), bound!(options.bytes_max, 3 << 10)),
             write_set: WriteSet::new(supervisor.pool().clone(), options.bytes_max),
             environment,
             supervisor,
@@ -234,14 +234,13 @@ impl Transaction {
         self.snapshot.adopt(projection, &*self.supervisor);
     }
 
-    /// Below feature level 9 there are no change rows.
     pub(crate) fn can_use_projection(&self) -> bool {
-        self.reads.has_conflict_keys() && !self.snapshot.is_historical()
+        !self.snapshot.is_historical()
     }
 
     /// The projection that equals what the transaction sees.
     pub(crate) fn current_projection(&self) -> Option<Arc<Projection>> {
-        self.snapshot.pin().filter(|_| self.reads.has_conflict_keys())?.acquire(&self.write_set)
+        self.snapshot.pin()?.acquire(&self.write_set)
     }
 
     /// The transaction's projection or else the node's latest, for what does not depend on time.
@@ -270,7 +269,6 @@ impl Transaction {
 
     /// Moves to a fresh snapshot. Returns false, and stays, if the read set has changed since the start timestamp.
     pub async fn refresh(&mut self, snapshot: ReadSnapshot) -> Result<bool, ClusterError> {
-        self.make_deferred_reads().await?;
         self.widen_unique_reads(snapshot.constraints().map(|constraints| constraints.version));
         // All properties count: earlier writes are whole versions, which will follow those of the new snapshot.
         self.record_nodes(Vec::from_iter(self.write_set.nodes.keys().copied()));

@@ -9,7 +9,7 @@ use alloc::{
 };
 use core::cmp::Reverse;
 
-use kotoba_base::{InsertAll as _, level::FeatureLevel};
+use kotoba_base::InsertAll as _;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{MetaState, PartitionMap};
@@ -55,9 +55,9 @@ impl Shares {
     }
 }
 
-/// Whether balancing applies. Earlier releases follow the ring, and would undo every move.
-pub(super) fn is_balanced(map: &PartitionMap, level: FeatureLevel) -> bool {
-    level >= FeatureLevel::CHANGE_ROWS && map.partition_count >= bound!(BALANCED_PARTITIONS_MIN)
+/// Whether there are enough partitions to balance.
+pub(super) fn is_balanced(map: &PartitionMap) -> bool {
+    map.partition_count >= bound!(BALANCED_PARTITIONS_MIN)
 }
 
 /// Balances the voters of all partitions, without reducing any partition's spread over zones.
@@ -97,7 +97,6 @@ pub fn preferred_leaders(
     map: &PartitionMap,
     directory: &super::database::Directory,
     is_willing: impl Fn(PeerId) -> bool,
-    level: FeatureLevel,
 ) -> BTreeMap<kotoba_consensus::raft::GroupId, PeerId> {
     let candidates_of = |group: &super::GroupDescriptor| {
         let voters = || group.data_voters().map(|place| place.peer);
@@ -120,20 +119,19 @@ pub fn preferred_leaders(
     let first = directory.first_partition(kotoba_consensus::raft::GroupId::META);
     if let [Some(meta), Some(partition), None] =
         [0, first.0, first.0 + 1].map(|group| map.group(kotoba_consensus::raft::GroupId(group)))
-        && level >= FeatureLevel::COMMIT_IDS
     {
         let both = candidates_of(meta).into_iter().find(|peer| candidates_of(partition).contains(peer));
         both.inspect(|peer| leaders.extend([(meta.group, *peer), (partition.group, *peer)]));
         return leaders;
     }
-    if !is_balanced(map, level) {
+    if !is_balanced(map) {
         return leaders;
     }
     let (groups, mut candidates): (Vec<_>, Vec<_>) =
         map.default_groups()[1..].iter().map(|group| (group.group, candidates_of(group))).unzip();
     let willing: BTreeSet<_> =
         candidates.iter().flatten().copied().filter(|peer| is_willing(*peer)).insert_all();
-    if level >= FeatureLevel::COMMIT_IDS && willing.len() >= DEDICATED_ORACLE_NODES {
+    if willing.len() >= DEDICATED_ORACLE_NODES {
         let oracle = leaders.get(&kotoba_consensus::raft::GroupId::META).copied();
         for (group, peers) in groups.iter().zip(&mut candidates).filter(|(_, peers)| peers.len() > 1) {
             peers.retain(|peer| Some(*peer) != oracle);

@@ -162,6 +162,15 @@ fn cluster_id(sorted: &[&GenesisMember]) -> ClusterId {
     ClusterId(xxh3_128_with_seed(&bytes, CLUSTER_ID_SEED).to_be_bytes())
 }
 
+impl ClusterId {
+    /// The id of a cluster with the same first members that begins above the first feature level.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn founded_at(self, level: kotoba_base::level::FeatureLevel) -> Self {
+        Self(xxh3_128_with_seed(&self.0, level.number().into()).to_be_bytes())
+    }
+}
+
 fn check(
     members: &[GenesisMember],
     partition_count: u32,

@@ -50,8 +50,6 @@ impl Health {
 pub enum Link {
     Down,
     Up,
-    /// The member may not support gossip. The open link counts as its heartbeat.
-    UpWithoutGossip,
 }
 
 /// The latest heartbeat of a member that the sender knows of.
@@ -122,12 +120,8 @@ impl Gossip {
     /// Advances the time. `links` lists all other members. Returns the messages to send.
     pub fn tick(&mut self, now: Duration, links: &BTreeMap<PeerId, Link>) -> Vec<(PeerId, Message)> {
         self.others.retain(|peer, _| links.contains_key(peer));
-        for (&peer, &link) in links {
-            let other =
-                self.others.entry(peer).or_insert(MemberLiveness { since: now, ..MemberLiveness::default() });
-            if link == Link::UpWithoutGossip {
-                other.heard = Some(now);
-            }
+        for &peer in links.keys() {
+            self.others.entry(peer).or_insert(MemberLiveness { since: now, ..MemberLiveness::default() });
         }
         self.update_health(now);
         self.outgoing_messages(now, links)

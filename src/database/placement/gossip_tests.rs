@@ -101,18 +101,6 @@ fn a_member_with_longer_intervals_is_polled() {
 }
 
 #[test]
-fn a_member_without_gossip_is_sent_none_and_judged_by_its_link() {
-    let mut node = Gossip::new(PeerId(0), TIMING);
-    let old = Link::UpWithoutGossip;
-    for (second, link, health) in
-        [(0, old, Alive), (60, old, Alive), (64, Link::Down, Suspected), (75, Link::Down, Failed)]
-    {
-        assert!(node.tick(Duration::from_secs(second), &[(PeerId(1), link)].into()).is_empty());
-        assert_eq!(node.others[&PeerId(1)].health, health);
-    }
-}
-
-#[test]
 fn gossip_adds_no_member() {
     let Net { mut nodes, now, .. } = Net::new(3);
     nodes[0].tick(now, &[(PeerId(1), Link::Up)].into());

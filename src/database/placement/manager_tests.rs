@@ -180,9 +180,7 @@ fn the_plan_of_a_cluster_moves_exactly_the_replicas_of_an_absent_member() {
     let (manager, lost) = (PartitionManager::new(NonZeroU32::MIN, 3), NodeId::from("node-1"));
     let absent = [PeerId(1)].into();
     manager
-        .adopt_layout(&state, &absent, LayoutId::GENESIS, || {
-            Plan::at_level(&state, &absent, kotoba_base::level::FeatureLevel::CURRENT)
-        })
+        .adopt_layout(&state, &absent, LayoutId::GENESIS, || Plan::with_absent(&state, &absent))
         .expect("few nodes");
     let moves = now(manager.rebalance()).expect("there are nodes").moves;
     assert!(moves.iter().map(|step| step.partition).eq(manager.get_partitions_for_node(&lost)));

@@ -17,7 +17,7 @@ use alloc::{
     vec::Vec,
 };
 
-use kotoba_base::{InsertAll as _, level::FeatureLevel};
+use kotoba_base::InsertAll as _;
 
 use super::{
     GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MemberRole, MetaCommand, MetaState,
@@ -39,8 +39,6 @@ pub struct Plan<'a> {
     absent: BTreeSet<PeerId>,
     /// Each partition's balanced voters, ignoring absences. Empty if the ring alone decides.
     balanced: Vec<Vec<PeerId>>,
-    /// All members report their disks, so one without a report may have no room.
-    needs_reports: bool,
     /// The voters with data of the further databases' groups.
     databases: BTreeMap<GroupId, Vec<PeerId>>,
     /// The learners of the groups whose databases have a number of read replicas.
@@ -64,7 +62,7 @@ pub struct Outstanding {
 }
 
 impl<'a> Plan<'a> {
-    /// What the ring proposes for a state.
+    /// The plan for a state in which no member is absent.
     #[must_use]
     pub fn of(state: &'a MetaState) -> Self {
         Self::with_absent(state, &BTreeSet::new())
@@ -73,7 +71,7 @@ impl<'a> Plan<'a> {
     /// The plan for a state in which some members are [absent](super::MetaGroup::absent).
     #[must_use]
     pub fn with_absent(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
-        Self::at_level(state, absent, FeatureLevel::FIRST)
+        Self::with_directory(state, absent, &Directory::default())
     }
 
     fn of_ring(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
@@ -92,35 +90,23 @@ impl<'a> Plan<'a> {
             learners,
             absent: absent.clone(),
             balanced: Vec::new(),
-            needs_reports: false,
             databases: BTreeMap::new(),
             secondaries: BTreeMap::new(),
         }
     }
 
-    /// The plan that a cluster of this feature level follows. From level 9 it balances the ring's shares.
-    #[must_use]
-    pub fn at_level(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
-        Self::with_directory(state, absent, level, &Directory::default())
-    }
-
-    /// Like [`Self::at_level`], with the layouts and options of the databases.
+    /// Like [`Self::with_absent`], with the layouts and options of the databases.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_directory(
-        state: &'a MetaState,
-        absent: &BTreeSet<PeerId>,
-        level: FeatureLevel,
-        directory: &Directory,
-    ) -> Self {
-        let mut plan = Self::of_genesis(state, absent, level);
+    pub fn with_directory(state: &'a MetaState, absent: &BTreeSet<PeerId>, directory: &Directory) -> Self {
+        let mut plan = Self::of_genesis(state, absent);
         plan.databases = plan.database_targets(directory);
         Self { secondaries: plan.secondary_targets(directory), ..plan }
     }
 
-    fn of_genesis(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
-        let plan = Self { needs_reports: level >= FeatureLevel::COMMIT_IDS, ..Self::of_ring(state, absent) };
-        if !balance::is_balanced(&state.map, level) {
+    fn of_genesis(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
+        let plan = Self::of_ring(state, absent);
+        if !balance::is_balanced(&state.map) {
             return plan;
         }
         let proposal = |partition: u32| {
@@ -144,7 +130,7 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn next_commands_within(&self, capacities: &Capacities) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
         let partition_bytes = capacities.partition_bytes(self.state);
-        let unknown_fits = !self.needs_reports || mutant!(UnreportedDiskAssumedFree);
+        let unknown_fits = mutant!(UnreportedDiskAssumedFree);
         self.steps(|peer, arriving| capacities.fits(peer, arriving, partition_bytes).unwrap_or(unknown_fits))
     }
 

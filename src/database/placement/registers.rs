@@ -58,15 +58,12 @@ pub struct RegisterChange {
 impl Registers {
     pub(super) const EMPTY: Self = Self { version: 0, values: BTreeMap::new(), writers: Vec::new() };
 
-    /// The [`Register::Settings`] that preserve the behaviour of the release with this feature level. New clusters pass through the
-    /// first level, whose release had no Cypher and so nothing that a setting changes. Nothing reads `allow_create_database`, but a replica
-    /// that replays the log must write the same bytes as the others did.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn implied_settings(level: FeatureLevel) -> Option<&'static [u8]> {
+    /// The [`Register::Settings`] that a cluster gets when it leaves this level, which preserve the behaviour of that level's release.
+    /// Nothing reads `allow_create_database`, but a replica that replays the log must write the same bytes as the others did.
+    pub(super) fn implied_settings(level: FeatureLevel) -> Option<&'static [u8]> {
         match level {
             _ if level == FeatureLevel::FIRST || level >= FeatureLevel::COMMIT_IDS => None,
-            _ if level.is_of_release_0_2() => {
+            _ if level < FeatureLevel::CHANGE_ROWS => {
                 Some(b"allow_create_database=false\nbolt_defer_uniqueness=true\nrebuild_after=off\n")
             }
             _ => Some(b"allow_create_database=false\n"),
@@ -115,14 +112,6 @@ impl Registers {
     #[must_use]
     pub fn need_level_10(&self) -> bool {
         self.values.keys().any(|register| *register > Register::Retention)
-    }
-
-    /// Drops the registers that need feature level 10.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn below_level_10(mut self) -> Self {
-        self.values.retain(|register, _| *register <= Register::Retention);
-        self
     }
 
     /// Whether a change was applied. `None`: it still can be, or it is too old to tell.

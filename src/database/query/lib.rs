@@ -72,7 +72,7 @@ pub use self::literal::{Identifier, MapLiteral};
 #[doc(hidden)]
 pub use self::numeric_id::NumericIds;
 #[doc(hidden)]
-pub use self::numeric_id::{IdIndex, IdMatch, derived_id, scan_for_ids};
+pub use self::numeric_id::{IdIndex, IdMatch, derived_id};
 #[doc(hidden)]
 pub use self::procedures::GraphProcedure;
 pub use self::{

@@ -112,7 +112,7 @@ pub fn derived_id(identity: &[u8; 32]) -> i64 {
 }
 
 /// Like [`GraphReads::seek_numeric_ids`], by a scan.
-pub async fn scan_for_ids<G: GraphReads + ?Sized>(
+pub(crate) async fn scan_for_ids<G: GraphReads + ?Sized>(
     graph: &mut G,
     kind: EntityKind,
     ids: &[i64],

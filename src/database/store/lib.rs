@@ -5,6 +5,8 @@
 extern crate kotoba_base;
 
 pub mod graph_store;
+#[cfg(feature = "node")]
+pub mod migrate;
 #[cfg_attr(not(feature = "node"), allow(dead_code, reason = "the tables use the rest"))]
 #[doc(hidden)]
 pub mod shared_map;

@@ -21,7 +21,7 @@ use super::{Attempt, Decision, Entry, Holder, Outcome, ReadKeys, Timestamp};
 
 /// A transaction that is ready to commit.
 #[derive(Clone, Debug)]
-pub struct Plan<W, R> {
+pub struct Plan<W> {
     /// The attempt that commits.
     pub attempt: Attempt,
     /// The start timestamp.
@@ -31,14 +31,12 @@ pub struct Plan<W, R> {
     /// The write set, which is not empty.
     pub writes: BTreeMap<GroupId, Vec<W>>,
     /// The read set in the primary partition, if a one-phase commit may be tried.
-    pub reads: Option<LocalReads<R>>,
+    pub reads: Option<LocalReads>,
 }
 
 /// The read set of a one-phase commit.
 #[derive(Clone, Debug)]
-pub enum LocalReads<R> {
-    /// The versions that were read, below feature level 9.
-    Versions(Vec<R>),
+pub enum LocalReads {
     /// Conflict keys.
     Keys(ReadKeys),
     /// Coarsened conflict keys. If one matches a write, the commit falls back to the exact validation of a two-phase commit.
@@ -191,7 +189,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// # Panics
     /// If nothing is written in the primary partition.
     #[must_use]
-    pub fn new(plan: Plan<W, R>) -> Self {
+    pub fn new(plan: Plan<W>) -> Self {
         Self::with_staging(plan, &Staging { chunk_bytes: usize::MAX, window_bytes: usize::MAX, size: |_| 0 })
     }
 
@@ -200,7 +198,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// # Panics
     /// If nothing is written in the primary partition.
     #[must_use]
-    pub fn with_staging(plan: Plan<W, R>, staging: &Staging<W>) -> Self {
+    pub fn with_staging(plan: Plan<W>, staging: &Staging<W>) -> Self {
         let Plan { attempt, from, primary, writes, reads } = plan;
         let parts =
             writes.into_iter().map(|(partition, writes)| (partition, PartitionWrites::new(writes, staging)));
@@ -223,9 +221,6 @@ impl<W: Clone, R> Coordinator<W, R> {
             outputs: VecDeque::new(),
         };
         match reads.filter(|_| coordinator.parts.len() == 1 && !is_split) {
-            Some(LocalReads::Versions(reads)) => {
-                coordinator.commit_one_phase(false, |writes| Entry::Transact { from, reads, writes });
-            }
             Some(LocalReads::Keys(reads)) => {
                 coordinator.commit_one_phase(false, |writes| Entry::OnePhase { from, reads, writes });
             }

@@ -13,10 +13,14 @@ fn attempt(age: u64) -> Attempt {
 
 type Commit = Coordinator<u32, u32>;
 
-fn commit(partitions: &[GroupId], reads: Option<Vec<u32>>) -> Commit {
+fn no_reads() -> ReadKeys {
+    ReadKeys { predicates: Predicates::default(), properties: PropertySet::All }
+}
+
+fn commit(partitions: &[GroupId], reads: Option<ReadKeys>) -> Commit {
     let writes =
         partitions.iter().map(|partition| (*partition, vec![partition.0])).collect::<BTreeMap<_, _>>();
-    let reads = reads.map(LocalReads::Versions);
+    let reads = reads.map(LocalReads::Keys);
     Coordinator::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: PRIMARY, writes, reads })
 }
 
@@ -107,11 +111,11 @@ fn a_failed_validation_aborts_in_all_partitions() {
 
 #[test]
 fn a_single_partition_commit_takes_one_entry() {
-    let mut commit = commit(&[PRIMARY], Some(vec![4]));
+    let mut commit = commit(&[PRIMARY], Some(no_reads()));
     let (number, to, entry) = only(&mut commit);
     assert_eq!(
         (to, entry),
-        (PRIMARY, Entry::Transact { from: Timestamp(5), reads: vec![4], writes: vec![1] })
+        (PRIMARY, Entry::OnePhase { from: Timestamp(5), reads: no_reads(), writes: vec![1] })
     );
     commit.on_outcome(number, Outcome::Refused);
     assert!(matches!(commit.poll_output(), Some(Output::Answer(None))));
@@ -155,7 +159,7 @@ fn staged(primary: usize, other: usize) -> Commit {
         from: Timestamp(5),
         primary: PRIMARY,
         writes,
-        reads: Some(LocalReads::Versions(Vec::new())),
+        reads: Some(LocalReads::Keys(no_reads())),
     };
     Coordinator::with_staging(
         plan,

@@ -3,6 +3,8 @@
 //! Nodes of different versions serve one cluster during an upgrade, so a new format must wait until every member can read it.
 //! Each node advertises its highest level, the meta group commits the highest that all support (`placement::MetaGroup`), and an
 //! entry in each partition's log activates it there (`graph::level`). A level never decreases.
+//!
+//! A node serves clients only from [`FeatureLevel::OLDEST_SERVED`] on. The lower levels remain so that old logs replay as they did.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,10 +18,12 @@ pub struct FeatureLevel(u32);
 pub struct UnknownLevel(pub u32);
 
 impl FeatureLevel {
-    /// The initial level of every cluster. The first release supports only this one, and advertises no level.
+    /// The level of the first release, at which every cluster began before level 11.
     pub const FIRST: Self = Self(1);
     /// The highest level that this program supports.
     pub const CURRENT: Self = Self::LINEAGE;
+    /// The level of the previous release. A cluster below it serves no client until its nodes have raised the level.
+    pub const OLDEST_SERVED: Self = Self::COMMIT_IDS;
     /// Snapshots and digests describe contents, not rows.
     #[doc(hidden)]
     pub const CONTENTS: Self = Self(2);
@@ -41,12 +45,9 @@ impl FeatureLevel {
     /// Large transactions lock in chunks, renew their locks, and resolve their intents in pages.
     #[doc(hidden)]
     pub const STAGED_COMMITS: Self = Self(8);
-    /// Change rows, validation by conflict keys, and timestamps that follow the time.
+    /// Change rows, validation by conflict keys, timestamps that follow the time, and roles.
     #[doc(hidden)]
     pub const CHANGE_ROWS: Self = Self(9);
-    /// Users that are not admins.
-    #[doc(hidden)]
-    pub const ROLES: Self = Self(9);
     /// `CREATE` allocates numeric ids, and partitions look them up.
     #[doc(hidden)]
     pub const NUMERIC_IDS: Self = Self::CHANGE_ROWS;
@@ -62,21 +63,12 @@ impl FeatureLevel {
     /// Partitions assign numeric ids, and a transaction leaves one version of an entity that it has created.
     #[doc(hidden)]
     pub const ASSIGNED_IDS: Self = Self::LINEAGE;
-    /// The highest level of release 0.2, whose `backup` does not state what it reads.
-    #[doc(hidden)]
-    pub const RELEASE_0_2: Self = Self::NEW_NODES;
 
     /// The lowest level that can hold a partition's backup. A restore drops the records of staged commits without reading them,
     /// and change rows start afresh.
     #[doc(hidden)]
     pub fn partition_format(self) -> Self {
         self.min(Self::NEW_NODES)
-    }
-
-    /// Whether a cluster at this level has the defaults of release 0.2. A new cluster rises from the first level.
-    #[doc(hidden)]
-    pub fn is_of_release_0_2(self) -> bool {
-        self > Self::FIRST && self < Self::CHANGE_ROWS
     }
 
     /// The level's number, starting at 1.

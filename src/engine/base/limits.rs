@@ -38,7 +38,7 @@ pub const GROUPS_PER_NODE_MAX: usize = 65_536;
 
 /// Bytes of one operation as a client sends it.
 pub const OPERATION_BYTES_MAX: usize = 1 << 20;
-/// Bytes that one transaction writes in one partition, below feature level 8.
+/// Bytes of one log entry that a node accepts from another, or of one batch of an import.
 pub const TRANSACTION_BYTES_MAX: usize = 8 << 20;
 /// Bytes of a transaction that one log entry locks or resolves. Part of the log format.
 pub const TRANSACTION_CHUNK_BYTES: usize = 512 << 10;

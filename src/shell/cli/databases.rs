@@ -1,6 +1,5 @@
 //! The databases that a command covers when it is given no `--database`.
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_client::Client;
 use kotoba_placement::database::DatabaseOptions;
 use kotoba_query::{Map, Value};
@@ -26,9 +25,6 @@ impl Further {
 }
 
 pub(super) async fn further(client: &Client) -> Result<Vec<Further>, ClusterError> {
-    if client.status().await?.feature_level < FeatureLevel::COMMIT_IDS.number() {
-        return Ok(Vec::new());
-    }
     let of_row = |row: Vec<Value>| {
         let [Value::String(name), quota, parent] = &row[..] else { return None };
         let quota_mib = if let Value::Integer(mib) = quota { u64::try_from(*mib).ok() } else { None };

@@ -83,12 +83,6 @@ pub(super) fn outcome_of(response: v1::ClientResponse) -> Result<Receipt, Cluste
     })
 }
 
-#[doc(hidden)]
-pub fn no_marks() -> ClusterError {
-    let what = "labels, types and equal edges need feature level 4: a member runs an earlier version, is away, or holds the level down";
-    ClusterError::new(ErrorCode::ProtocolVersion, what)
-}
-
 /// A connection to a cluster. Cheap to clone; the clones are one session.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -134,7 +128,6 @@ pub(super) struct Shared {
     owner: std::sync::Weak<()>,
     /// A task probes the nodes in the background.
     is_probing: AtomicBool,
-    supports_marks: AtomicBool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -198,7 +191,6 @@ impl Client {
             routes: Mutex::new(routes),
             refreshing,
             is_probing: AtomicBool::new(false),
-            supports_marks: AtomicBool::new(false),
         };
         Ok(Self { _owner: Some(owner), session: Arc::new(session), shared: Arc::new(shared) })
     }
@@ -275,22 +267,7 @@ impl Client {
         marks: Marks,
         partition: Option<PartitionId>,
     ) -> Result<(Receipt, Option<Change>), ClusterError> {
-        if !marks.is_empty() && !self.supports_marks().await? {
-            return Err(no_marks());
-        }
         self.write_marked(request_id, operation, marks, partition, v1::Consistency::Strong).await
-    }
-
-    /// Whether all members support feature level 4. An older member would silently drop marks.
-    #[doc(hidden)]
-    pub async fn supports_marks(&self) -> Result<bool, ClusterError> {
-        if self.shared.supports_marks.load(Ordering::Relaxed) {
-            return Ok(true);
-        }
-        let (status, needed) = (self.status().await?, kotoba_base::level::FeatureLevel::CATALOGUE.number());
-        let all_support = status.nodes.iter().all(|node| node.feature_level >= needed);
-        self.shared.supports_marks.store(status.feature_level >= needed, Ordering::Relaxed);
-        Ok(status.feature_level >= needed || all_support)
     }
 
     /// Orders this session's later writes after `timestamp`.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kotoba_db_cluster_proto::v1::copy_service_client::CopyServiceClient;
-use kotoba_placement::database::{DEFAULT_NAME, DatabaseId};
 use kotoba_rpc::{
     error::ClusterError,
     net::{
@@ -89,8 +88,8 @@ impl Client {
         let named = DatabaseRef::name(name);
         let config = of(&named)?.refresh().await?;
         let id = split_id(&config.cluster_id).1;
-        // An earlier version ignores the header.
-        if (id == DatabaseId::DEFAULT) != name.eq_ignore_ascii_case(DEFAULT_NAME) || name.starts_with('#') {
+        // In the header, this prefix would name a database by its id.
+        if name.starts_with('#') {
             return Err(named.not_found());
         }
         let client = of(&DatabaseRef::Id(id))?;

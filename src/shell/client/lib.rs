@@ -35,8 +35,6 @@ mod session;
 mod statements;
 mod users;
 
-#[doc(hidden)]
-pub use connection::no_marks;
 pub use connection::{Client, Queued, Receipt};
 pub use history::Changes;
 /// The protobuf messages for operations and entities.

@@ -236,10 +236,7 @@ impl Client {
         limit: u32,
         from: ReadFrom,
     ) -> Result<v1::ScanResponse, ClusterError> {
-        let mut page = self.scan_for(partition, Some(kind), resume, limit, from).await?;
-        // A node of release 0.1 ignores the filter.
-        page.entities.retain(|entity| entity.kind == kind.name());
-        Ok(page)
+        self.scan_for(partition, Some(kind), resume, limit, from).await
     }
 
     /// Like [`Client::scan_kind`], in the snapshot at a timestamp from `db.timestamp()`.
@@ -258,13 +255,7 @@ impl Client {
         let kind = kind.name().to_owned();
         let request =
             v1::ScanRequest { partition: partition.0, resume, limit, kind, snapshot, ..Default::default() };
-        let page = self.scan_page(Some(partition), &request).await?;
-        if page.snapshot != snapshot {
-            let what =
-                "a node runs an earlier version, which cannot scan a snapshot: finish the upgrade first";
-            return Err(ClusterError::new(kotoba_rpc::error::ErrorCode::ProtocolVersion, what));
-        }
-        Ok(page)
+        self.scan_page(Some(partition), &request).await
     }
 
     async fn scan_for(
@@ -314,8 +305,7 @@ impl Client {
         let (mut nodes, mut is_done) = (Vec::new(), keys.is_empty());
         while !is_done {
             let page = self.scan_page(from.route(), &request).await?;
-            // A node of an earlier version ignores the filter.
-            nodes.extend(page.entities.into_iter().filter(|node| keys.contains(&node.key)));
+            nodes.extend(page.entities);
             (is_done, request.resume) = (page.done, page.resume);
         }
         Ok(nodes)
@@ -432,14 +422,6 @@ impl Client {
             let call = service.begin_backup(wire::backup::request(v1::BeginBackupRequest {}));
             last = match tokio::time::timeout(self.shared.options.deadline, call).await {
                 Ok(Ok(begun)) => return Ok(begun.into_inner()),
-                // A node of release 0.1, whose cluster has no transactions.
-                Ok(Err(status))
-                    if status.code() == tonic::Code::Unimplemented
-                        && self.status().await?.feature_level
-                            < kotoba_base::level::FeatureLevel::TRANSACTIONS.number() =>
-                {
-                    return Ok(Default::default());
-                }
                 Ok(Err(status)) => CallKind::Read.failure(&status, &address),
                 Err(_) => CallKind::Read.timeout_error(&address),
             };

@@ -102,7 +102,7 @@ impl Client {
     /// Grants a user an additional role.
     ///
     /// # Errors
-    /// If there is no such user, or the cluster does not have feature level 9.
+    /// If there is no such user.
     pub async fn grant_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
         self.run_command(
             &format!("GRANT ROLE $role {}TO $user", self.scope()),
@@ -129,13 +129,7 @@ impl Client {
     }
 
     async fn run_command(&self, statement: &str, parameters: [(&str, &str); 2]) -> Result<(), ClusterError> {
-        match self.cypher(statement, &texts(parameters)).await {
-            Err(error) if error.code() == ErrorCode::Statement => {
-                let what = format!("roles need a node of this version, and this one says: {}", error.what());
-                Err(ClusterError::new(ErrorCode::ProtocolVersion, what))
-            }
-            result => result.map(drop),
-        }
+        self.cypher(statement, &texts(parameters)).await.map(drop)
     }
 
     /// Adds a user without a role. The first user is an admin, and from then on the cluster serves users only.
@@ -146,7 +140,6 @@ impl Client {
         if self.users().await?.is_empty() {
             return self.add_user_with_role(new, Role::Admin).await;
         }
-        // During an upgrade, an older node would make an admin of any user that `ChangeUser` adds.
         self.run_command(CREATE_USER, [("user", &new.user), ("password", &new.password)]).await
     }
 

@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
-use kotoba_base::level::FeatureLevel;
 use kotoba_db_cluster_proto::v1;
 use kotoba_isolation::errors::conflict;
+use kotoba_node::handle::Lifetime;
 use kotoba_node::users::{Accounts, Change, Login, Users, log_changes, refused};
 use kotoba_placement::{Register, database::DatabaseId};
 use kotoba_query::{IfExists, UserCommand, UserInfo};
@@ -56,15 +56,18 @@ impl TransactionManager {
         }
         self.users.set_awaits_first(true);
         let manager = Arc::clone(self);
-        kotoba_runtime::spawn(async move {
-            while let Some(created) =
-                unless_stopped(&manager, manager.create_first_admin(admin.clone())).await
-            {
-                let Err(error) = created else { return manager.users.set_awaits_first(false) };
-                tracing::warn!("the first admin is not created yet: {}", error.what());
-                sleep(RETRY).await;
-            }
-        });
+        self.router.handle.spawn_for(
+            Lifetime::Database,
+            Box::pin(async move {
+                while let Some(created) =
+                    unless_stopped(&manager, manager.create_first_admin(admin.clone())).await
+                {
+                    let Err(error) = created else { return manager.users.set_awaits_first(false) };
+                    tracing::warn!("the first admin is not created yet: {}", error.what());
+                    sleep(RETRY).await;
+                }
+            }),
+        );
     }
 
     async fn create_first_admin(
@@ -191,13 +194,7 @@ impl TransactionManager {
         login: &Login,
         changes: &UserChanges,
     ) -> Result<(), ClusterError> {
-        let needs_level =
-            |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
-        let (by, known) = (login.name(), self.users.accounts()?);
-        // A new cluster may still be raising its feature level.
-        if needs_level(&known, &changes.apply(&known)?) {
-            self.router.await_level(FeatureLevel::ROLES, self.router.deadline()).await?;
-        }
+        let by = login.name();
         let mut outcome = None;
         let changed = |stored: &[u8]| {
             // Authorize again: this node's users may have been stale before.
@@ -205,9 +202,6 @@ impl TransactionManager {
             let before = Accounts::decode(stored)?;
             let (mut after, directory) = (changes.apply(&before)?, self.router.handle.shared.directory());
             after.map_grants(|id| (!directory.is_purged(id)).then_some(id));
-            if needs_level(&before, &after) && self.router.handle.shared.level() < FeatureLevel::ROLES {
-                return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
-            }
             let value = (after != before).then(|| after.encode());
             // An anonymous client stays logged on only as the user that it creates.
             if before.iter().next().is_none() || !login.is_anonymous() {

@@ -4,23 +4,21 @@ use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use kotoba_base::level::FeatureLevel;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::mvcc::{Filter, ReadOp};
 use kotoba_isolation::reader::PartitionRead;
 use kotoba_placement::Register;
-use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_runtime::left;
-use tokio::time::{sleep, timeout};
+use kotoba_rpc::error::ClusterError;
+use tokio::time::timeout;
 
-use super::{PAUSE, TransactionManager, commit::proposal::RESPONSE_TIMEOUT};
+use super::{TransactionManager, commit::proposal::RESPONSE_TIMEOUT};
 
 impl TransactionManager {
     /// Returns once every write below a fresh timestamp is applied and no more can follow.
     pub fn begin_backup(self: &Arc<Self>) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
         Box::pin(async move {
             let (shared, database) = (&self.router.handle.shared, self.database());
-            let is_latest = self.catch_up_with_control_group().await?;
+            let is_latest = matches!(timeout(RESPONSE_TIMEOUT, self.read_control()).await, Ok(true));
             // A cluster's first reader makes every partition write, which a full disk would refuse. It refuses other writes too.
             let is_unused = database.id.is_default()
                 && shared.disk_full.load(Ordering::Relaxed)
@@ -28,24 +26,16 @@ impl TransactionManager {
                 && [Register::Catalogue, Register::Users]
                     .iter()
                     .all(|register| database.registers().get(*register).is_empty());
-            let has_settings = shared.level() >= FeatureLevel::COMMIT_IDS;
             let registers = || {
                 let mut registers = Arc::unwrap_or_clone(database.registers());
                 registers.remove_transient();
                 Arc::unwrap_or_clone(self.users.accounts()?).save_for(database.id, &mut registers);
-                // Even empty settings tell a restore that the backup implies no older defaults.
-                if has_settings {
-                    registers.set(Register::Settings, self.settings().encode());
-                }
-                Ok::<Bytes, ClusterError>(
-                    if has_settings { registers } else { registers.below_level_10() }.encode().into(),
-                )
+                // Even empty settings tell the previous release's restore that the backup implies no older defaults.
+                registers.set(Register::Settings, self.settings().encode());
+                Ok::<Bytes, ClusterError>(registers.encode().into())
             };
-            if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
-                return Ok(v1::BeginBackupResponse {
-                    number: 0,
-                    registers: if has_settings { registers()? } else { Bytes::new() },
-                });
+            if is_latest && is_unused {
+                return Ok(v1::BeginBackupResponse { number: 0, registers: registers()? });
             }
             // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
             self.timestamps.allocate_timestamp(self.router.deadline()).await?;
@@ -60,21 +50,5 @@ impl TransactionManager {
             }
             Ok(v1::BeginBackupResponse { number: reader.core.timestamp().0, registers })
         })
-    }
-
-    /// Whether this node has applied all that the control group has committed. A node that may have missed transactions waits until it has.
-    async fn catch_up_with_control_group(&self) -> Result<bool, ClusterError> {
-        let until = self.router.deadline();
-        loop {
-            let is_latest = matches!(timeout(RESPONSE_TIMEOUT, self.read_control()).await, Ok(true));
-            if is_latest || !self.router.may_have_missed_transactions() {
-                return Ok(is_latest);
-            }
-            if timeout(left(until), sleep(PAUSE)).await.is_err() {
-                let what = "whether the cluster has transactions is not known here: the meta group has no leader that a \
-                            majority answers";
-                return Err(ClusterError::new(ErrorCode::Unavailable, what));
-            }
-        }
     }
 }

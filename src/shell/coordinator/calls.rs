@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{Index, PeerId};
 use kotoba_node::{peers::ForwardError, routing::Router};
 use kotoba_placement::database::LayoutId;
@@ -26,10 +25,8 @@ pub(super) const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
-    Timestamp {
-        is_for_leader: bool,
-        registers_version: u64,
-    },
+    /// Unused. It keeps the numbers of the other variants.
+    Retired,
     /// An encoded `LookRequest`.
     Read {
         window: Option<LeaderWindow>,
@@ -46,13 +43,12 @@ pub(super) enum Call {
     Closed(Vec<u32>),
     /// Asks for the last erasure that the node has removed from its files.
     Scrubbed,
-    /// Replaces `Timestamp` from feature level 10.
-    VoterTimestamp {
+    Timestamp {
         requester: Requester,
         registers_version: u64,
         report: Option<TermReport>,
     },
-    /// Asks for the node's term in the meta group, from feature level 10.
+    /// Asks for the node's term in the meta group.
     Term,
     /// Prefixes a call for a layout other than the genesis layout.
     Layout(LayoutId),
@@ -84,9 +80,6 @@ pub(super) async fn send(
     call: impl FnOnce() -> Call,
     within: Duration,
 ) -> Result<Option<Reply>, ClusterError> {
-    if router.handle.shared.level() < FeatureLevel::CHANGE_ROWS {
-        return Ok(None);
-    }
     let request = match router.handle.layout.id {
         LayoutId::GENESIS => postcard::to_vec(&call()),
         id => postcard::to_vec(&(Call::Layout(id), call())),

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use kotoba_base::level::FeatureLevel;
 use kotoba_graph::{
     Cid,
     mvcc::{Identity, ReadOp, ReadResponse},
@@ -60,27 +59,10 @@ impl Environment for TransactionManager {
         Ok(self.schema.catalogue()?.search_indexes)
     }
 
-    fn entity_key(&self, has_numeric_id: bool) -> BoxFuture<'_, Result<String, ClusterError>> {
+    fn entity_key(&self) -> BoxFuture<'_, Result<String, ClusterError>> {
         Box::pin(async move {
-            if has_numeric_id {
-                return Ok(numeric_id::generated_key(
-                    self.id_allocator.allocate_numeric_id().await?,
-                    random_bytes()?,
-                ));
-            }
-            Ok(data_encoding::BASE32_NOPAD.encode(&random_bytes::<15>()?).to_ascii_lowercase())
+            Ok(numeric_id::generated_key(self.id_allocator.allocate_numeric_id().await?, random_bytes()?))
         })
-    }
-
-    fn reads_allocated_ids(&self) -> bool {
-        let level = FeatureLevel::NUMERIC_IDS;
-        let (handle, peers) = (&self.router.handle, &self.router.peers);
-        handle.shared.level() >= level
-            || peers.offered_level() >= level
-                && handle
-                    .meta()
-                    .followers()
-                    .all(|peer| peer == handle.shared.peer || peers.supports_level(peer, level))
     }
 
     fn latest_projection(&self) -> Option<Arc<ProjectionSnapshot>> {

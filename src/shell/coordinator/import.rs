@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
-use kotoba_base::{level::FeatureLevel, limits::LABEL_BYTES_MAX};
+use kotoba_base::limits::LABEL_BYTES_MAX;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{
     Block, Cid, RequestId,
@@ -47,7 +47,6 @@ impl TransactionManager {
             let (session, _work) =
                 (Session { client_id, request_id, acked_below: request_id }, self.drain.admit()?);
             session.check()?;
-            self.router.await_level(FeatureLevel::COMMIT_IDS, self.router.deadline()).await?;
             self.database().check_quota(|| false)?;
             let partitions = self.layout().partitions;
             let (batches, blocks) = self

@@ -48,7 +48,6 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_isolation::{
     ReadSnapshot, TransactionOptions,
     memory::{Purpose, Reservation},
@@ -291,9 +290,7 @@ impl TransactionManager {
         self.router.hooks.get_or_init(|| hooks);
         handle.spawn(commit::single_writes::run(weak(), hook_requests));
         handle.spawn(schema::catalogue::resume_stalled(weak(), database()));
-        if handle.layout.id.is_genesis() {
-            handle.spawn_for(Lifetime::Database, Box::pin(timestamp::learner::keep_clocks_aligned(weak())));
-        } else if handle.layout.is_home() {
+        if !handle.layout.id.is_genesis() && handle.layout.is_home() {
             handle.spawn_for(Lifetime::Database, Box::pin(schema::control::follow(weak(), database())));
         }
         handle.spawn(locks::cleanup::run(Arc::downgrade(&self.intents), database()));
@@ -327,7 +324,7 @@ impl TransactionManager {
     /// Begins an internal transaction, which sees everything that was acknowledged before.
     ///
     /// # Errors
-    /// If the cluster cannot issue a timestamp now, or has members that do not support transactions.
+    /// If the cluster cannot issue a timestamp now.
     pub(crate) async fn begin(self: &Arc<Self>) -> Result<Transaction, ClusterError> {
         self.begin_again(&self.internal_activity(), None).await
     }
@@ -354,7 +351,6 @@ impl TransactionManager {
             activity.conflicts.store(0, Ordering::Relaxed);
         }
         let until = Instant::now() + self.router.deadline;
-        self.router.await_level(FeatureLevel::TRANSACTIONS, until).await?;
         Ok(self.at(activity, self.fresh_snapshot(until).await?, age))
     }
 

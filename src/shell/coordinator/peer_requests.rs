@@ -10,7 +10,7 @@ use kotoba_node::{
     peers::{CallHandler, CallReplier},
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_txn::{LeaderWindow, Requester};
+use kotoba_txn::LeaderWindow;
 use prost::Message as _;
 use tokio::time::timeout;
 use tonic::{Request, Response};
@@ -34,6 +34,8 @@ impl CallHandler for Server {
         kotoba_runtime::spawn(async move {
             let within = transactions.router.deadline;
             let served = timeout(within, async {
+                // The caller has seen the feature level rise, and this node is about to.
+                transactions.router.handle.shared.migrated().await;
                 let (manager, call) = decode(transactions, &request)?;
                 manager.serve_call(call).await
             })
@@ -118,13 +120,9 @@ impl TransactionManager {
     async fn serve_call(self: &Arc<Self>, call: Call) -> Result<Reply, ClusterError> {
         let memory = || self.reads.response_memory(bound!(READ_MEMORY_BYTES_MAX, 2048));
         match call {
-            Call::Layout(_) => Err(unreadable()),
+            Call::Layout(_) | Call::Retired => Err(unreadable()),
             Call::FanOut(request) => self.reads.serve_fan_out(request, &memory()).await.map(Reply::FanOut),
-            Call::Timestamp { is_for_leader, registers_version } => {
-                let requester = if is_for_leader { Requester::Leader } else { Requester::Reader };
-                self.timestamps.grant(requester, registers_version, None).await.map(Reply::Timestamp)
-            }
-            Call::VoterTimestamp { requester, registers_version, report } => {
+            Call::Timestamp { requester, registers_version, report } => {
                 self.timestamps.grant(requester, registers_version, report).await.map(Reply::Timestamp)
             }
             Call::Term => Ok(Reply::Term(self.router.handle.fence_request(FenceCommand::Term).await)),

@@ -1,6 +1,5 @@
 //! Reads and changes the [cluster's settings](ClusterSettings).
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_placement::Register;
 use kotoba_query::{Value, show};
 use kotoba_rpc::{
@@ -13,8 +12,9 @@ use crate::{Transaction, TransactionManager, effects::DeferredChange};
 impl TransactionManager {
     /// The settings as far as this node knows them.
     pub fn settings(&self) -> ClusterSettings {
-        let shared = &self.router.handle.shared;
-        ClusterSettings::at_level(shared.level(), &shared.default_database.registers())
+        ClusterSettings::decode(
+            self.router.handle.shared.default_database.registers().get(Register::Settings),
+        )
     }
 
     pub(crate) async fn change_setting(&self, name: &str, value: Option<&str>) -> Result<(), ClusterError> {
@@ -45,7 +45,6 @@ impl Transaction {
     }
 
     pub(crate) async fn set_setting(&mut self, name: &Value, value: &Value) -> Result<(), ClusterError> {
-        self.manager.router.await_level(FeatureLevel::COMMIT_IDS, self.manager.router.deadline()).await?;
         let text =
             |value: &Value| if let Value::String(text) = value { text.to_string() } else { show(value) };
         let (name, value) = (text(name), (*value != Value::Null).then(|| text(value)));

@@ -149,7 +149,8 @@ impl<S: GraphStore> DiskState<S> {
         let living = living.map(|(group, _)| group).insert_all();
         let (mut writer, mut recovery) = WalWriter::open_with(disk, options, &living)?;
         if !first_state::is_marked(data_dir)? {
-            first_state::begin(&store, &mut writer, membership, &first, first_state::empty)?;
+            let empty = |store: &_, partition| first_state::empty(store, partition, membership.genesis.level);
+            first_state::begin(&store, &mut writer, membership, &first, empty)?;
             first_state::mark(data_dir)?;
             let disk = writer.close()?;
             (writer, recovery) = WalWriter::open(disk, options)?;

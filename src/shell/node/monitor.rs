@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::{InsertAll as _, level::FeatureLevel};
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_placement::{
     MemberRole, MetaState,
@@ -43,17 +43,13 @@ impl Monitor {
 
     /// Runs until the peer streams are closed.
     pub(crate) async fn run(mut self) {
-        let mut is_enabled = false;
         while !self.peers.is_closed() {
             let due = self.peers.next_tick(TICK);
             sleep_until(due).await;
             let meta = self.handle.meta();
             self.follow_members(&meta);
             let mut measured = self.measure(&meta, due.elapsed());
-            // A peer's report proves the feature level to a node whose own replica lags.
-            is_enabled |= self.handle.shared.level() >= FeatureLevel::AVAILABILITY
-                || measured.links.values().any(|link| link.report.is_some());
-            if !is_enabled || self.peers.is_closed() {
+            if self.peers.is_closed() {
                 continue;
             }
             if let Some(bits) = random::false_alarm() {

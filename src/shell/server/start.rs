@@ -106,6 +106,14 @@ impl NodeConfig {
         Signature::default().with_secret(self.cluster_secret.as_ref())
     }
 
+    fn check_level(&self) -> Result<(), ClusterError> {
+        let (level, oldest) = (self.max_feature_level, FeatureLevel::OLDEST_SERVED);
+        let what = format!(
+            "the maximum feature level is {level}, and this version serves no cluster below level {oldest}"
+        );
+        if level >= oldest { Ok(()) } else { Err(ClusterError::new(ErrorCode::Configuration, what)) }
+    }
+
     /// The partition count and replication factor of a new cluster.
     fn counts(&self) -> (u32, u32) {
         let default = ClusterConfig::default();
@@ -191,6 +199,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     let tls =
         config.tls.as_ref().map(|files| Tls::load_for_node(files, &named, &config.peers)).transpose()?;
     protection::check_settings(&config)?;
+    config.check_level()?;
     let metrics = Metrics::default();
     let open = metrics.connections("grpc");
     let mut listener = Listener::bind(config.listen).await?;
@@ -216,7 +225,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     let (key, (partitions, factor)) = (NodeKey::open(&config.data_dir)?, config.counts());
     let mut plan = Plan::new(own_address.clone(), config.peers.iter().cloned(), partitions, factor)
         .expecting(config.expected.iter().cloned());
-    plan.is_tie_breaker = config.tie_breaker;
+    (plan.level, plan.is_tie_breaker) = (config.max_feature_level, config.tie_breaker);
     plan.founding_refusal = protection::founding_refusal(&config).map(|error| error.what());
     plan.has_fixed_port = config.listen.port() != 0;
     let hello = LocalHello::new(&identity, key, own_address.clone(), plan.addresses(), partitions, factor);

@@ -26,9 +26,6 @@ use crate::{
     profile::{self, Scale, Setup},
 };
 
-const TRANSACTIONS_LEVEL: u32 = 3;
-const CATALOGUE_LEVEL: u32 = 4;
-const SEARCH_LEVEL: u32 = 9;
 const TRIAL_PARTITIONS: u32 = 8;
 const DEFAULT_PARTITIONS: u32 = 64;
 
@@ -129,7 +126,7 @@ impl Profile {
             profile.request_timeout = picker.millis("deadline", &[700, 700, 1_200, 2_500]);
         }
         if nodes.to_be_upgraded {
-            profile.first_level = upgrade::draw_level(picker, transactions);
+            profile.first_level = FeatureLevel::OLDEST_SERVED;
         }
         profile
     }
@@ -153,21 +150,6 @@ impl Profile {
         let mut calm = Self::healthy(Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (trial.scenario.nodes.into(), TRIAL_PARTITIONS);
         Self { tls: trial.draw("tls", &[false, false, false, true]), trial: Some(trial), ..calm }
-    }
-
-    /// Whether the first feature level has constraints.
-    pub(super) fn begins_with_catalogue(&self) -> bool {
-        self.first_level.number() >= CATALOGUE_LEVEL
-    }
-
-    /// Whether the first feature level has search indexes.
-    pub(super) fn begins_with_search(&self) -> bool {
-        self.first_level.number() >= SEARCH_LEVEL
-    }
-
-    /// Whether the first feature level has transactions.
-    pub(super) fn begins_with_transactions(&self) -> bool {
-        self.first_level.number() >= TRANSACTIONS_LEVEL
     }
 
     /// How many nodes there are.

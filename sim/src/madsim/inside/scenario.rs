@@ -310,7 +310,7 @@ impl Stage {
         let mut rounds = profile.swarm.rounds;
         if profile.first_level < FeatureLevel::CURRENT {
             // The older level's own protocols need rounds too.
-            if workload.is_some() && profile.begins_with_transactions() {
+            if workload.is_some() {
                 for _ in 0..std::mem::replace(&mut rounds, 1) - 1 {
                     self.run_round(chaos, workload).await;
                     cluster.mend();
@@ -388,9 +388,6 @@ impl Stage {
         cluster.mend();
         clients.insist();
         workload.into_iter().for_each(Workload::insist);
-        // A core cannot raise the feature level without the others.
-        let workload =
-            workload.filter(|_| self.run.profile.begins_with_transactions() || upgrade::has_risen(cluster));
         let commits = || workload.map_or(Ok(()), Workload::is_served);
         let end = TimeHandle::current().elapsed() + liveness::WAIT_TIMEOUT;
         while clients.liveness().first_idle(clients.groups()).is_some() || commits().is_err() {

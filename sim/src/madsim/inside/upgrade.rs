@@ -1,4 +1,4 @@
-//! A rolling upgrade during faults: all nodes start at a lower feature level, and each restarts as the current program. The level rises
+//! A rolling upgrade during faults: all nodes start at the previous release's feature level, and each restarts as the current program. The level rises
 //! once all nodes are connected, and spreads to nodes and partitions as the faults allow.
 
 use std::{sync::Arc, time::Duration};
@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use kotoba_db_cluster::{FeatureLevel, client::Client};
 use madsim::time::{TimeHandle, sleep};
 
-use super::{cluster::Cluster, dice::Dice, disk::End, swarm::Picker};
+use super::{cluster::Cluster, dice::Dice, disk::End};
 use crate::{
     check::{Check, Verdict, Violation},
     choice::Topic,
@@ -16,13 +16,6 @@ use crate::{
 const RAISED: &str = "levels-raised";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
-
-/// The level that a cluster begins with: often that of a release, and with transactions mostly one that has them.
-pub(super) fn draw_level(picker: &mut Picker<'_>, has_transactions: bool) -> FeatureLevel {
-    let released: &[u32] = if has_transactions { &[1, 1, 6, 6, 6] } else { &[1; 7] };
-    let levels = Vec::from_iter(released.iter().copied().chain(2..FeatureLevel::CURRENT.number()));
-    FeatureLevel::common(picker.pick("first level", &levels))
-}
 
 /// Upgrades every node at some time within `period`.
 pub(super) fn begin(cluster: &Arc<Cluster>, dice: &Dice, period: Duration) {

@@ -160,7 +160,7 @@ impl Partition {
     pub(crate) fn propose(&mut self, proposal: &Proposal, sequence: u64) -> Option<Slot> {
         self.leader.read_tracker.accepts_writes().then(|| {
             let Proposal { mut payload, purpose, name, .. } = proposal.clone();
-            let has_prefix = self.replicas[self.leader.replica].machine.level() == FeatureLevel::CURRENT;
+            let has_prefix = self.replicas[self.leader.replica].machine.level() >= FeatureLevel::CHANGE_ROWS;
             match self.leader.read_tracker.before_write().filter(|_| has_prefix) {
                 Some(floor) => {
                     payload = with_advance(floor, &payload);

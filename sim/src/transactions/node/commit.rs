@@ -7,7 +7,7 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    graph::transaction::{Entry, Seen, Write, staging},
+    graph::transaction::{Entry, Write, staging},
     raft::GroupId,
     txn::{Coordinator, Decision, Outcome, Output, Plan},
 };
@@ -17,7 +17,7 @@ use super::{
     propose,
     reader::Snapshot,
     session::{Session, Ticket},
-    timestamps, upgrade,
+    timestamps,
 };
 use crate::{
     choice::Topic,
@@ -51,7 +51,10 @@ impl Commit {
                 Some(Fate::Applied(_)) | None => {}
             }
         }
-        let (plan, rules) = plan.coordinate(|| sim.with(|world| world.profile.tries_one_phase));
+        let (mut plan, rules) = plan.coordinate(|| sim.with(|world| world.profile.tries_one_phase));
+        // The data of a cluster that migrates is loaded with the entries that its level has.
+        plan.reads
+            .take_if(|_| sim.with(|world| world.level < kotoba_db_cluster::FeatureLevel::OLDEST_SERVED));
         let decision = Rc::new(Cell::new(None));
         let answer = Rc::clone(&decision);
         sim.with(|world| world.in_flight += 1);
@@ -66,7 +69,7 @@ impl Commit {
     async fn coordinate(
         &self,
         sim: &Sim,
-        plan: Plan<Write, Seen>,
+        plan: Plan<Write>,
         rules: &CommitRules,
         answer: &Cell<Option<Decision>>,
     ) {
@@ -134,10 +137,8 @@ impl Commit {
 
     /// Tries the single-node commit, whose entry is never retried. `None`: nothing was appended.
     async fn on_single_node(&self, sim: &Sim, plan: &CommitPlan) -> Option<Fate> {
-        // Runs with an upgrade also cover the entries of any size that a level without staging commits this way.
-        let can_stage = sim.with(|world| world.profile.upgrade.is_none());
         let ((rule, entry), reads) =
-            (plan.single_node(can_stage).map(|(rule, entry)| (rule, entry()))?, plan.rules().reads());
+            (plan.single_node().map(|(rule, entry)| (rule, entry()))?, plan.rules().reads());
         sim.with(|world| faults::aim_at_single_node_commit(world, reads.partitions().map(partition_of)));
         faults::delay(sim).await;
         let (primary, ticket) = (partition_of(plan.primary()), self.session.ticket());
@@ -150,7 +151,7 @@ impl Commit {
             {
                 return None;
             }
-            let is_upgrading = world.partitions.iter().any(|it| it.level() < upgrade::cluster_level(world));
+            let is_upgrading = world.partitions.iter().any(|it| it.level() < world.level);
             let timestamp =
                 rule.timestamp(world.append_counts, world.oracle.highest, read_tracker, is_upgrading)?;
             for partition in reads

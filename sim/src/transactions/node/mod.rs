@@ -24,7 +24,7 @@ pub(super) fn start(sim: &Sim) {
     sim.spawn(timestamps::run_oracle);
     for partition in 0..sim.with(|world| world.profile.partitions) {
         sim.with(|world| {
-            world.partitions.push(Partition::new(group_of(partition), upgrade::cluster_level(world)));
+            world.partitions.push(Partition::new(group_of(partition), world.level));
         });
         sim.spawn(|sim| replication::run(sim, partition));
         sim.spawn(|sim| locks::clean_up(sim, partition));

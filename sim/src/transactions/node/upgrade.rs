@@ -1,4 +1,4 @@
-//! Raises the feature level to that of change rows while transactions run.
+//! Raises the feature level while transactions run: in a rolling upgrade, or at the end of a migration.
 
 use kotoba_db_cluster::{FeatureLevel, graph::level_entry, txn::WriteScope};
 
@@ -7,26 +7,18 @@ use crate::{
     transactions::{
         cluster::{Proposal, Purpose},
         executor::Sim,
-        profile::Topology,
-        world::World,
+        profile::{Topology, Upgrade},
     },
 };
 
-/// The last level at which commits repeat their reads.
-const BEFORE_CHANGE_ROWS: u32 = 8;
-
-pub(crate) fn cluster_level(world: &World) -> FeatureLevel {
-    if world.has_change_rows { FeatureLevel::CURRENT } else { FeatureLevel::common(BEFORE_CHANGE_ROWS) }
-}
-
 /// Coordinators learn of the level first, and each partition logs it after a delay of its own.
 pub(crate) async fn run(sim: Sim) {
-    let Some(delay) = sim.with(|world| world.profile.upgrade) else { return };
+    let Some(Upgrade { delay, .. }) = sim.with(|world| world.profile.upgrade) else { return };
     let due = sim.now() + delay;
     while sim.with(|world| world.time < due && world.has_faults()) {
         sim.sleep(100).await;
     }
-    sim.with(|world| world.has_change_rows = true);
+    sim.with(|world| world.level = FeatureLevel::CURRENT);
     for partition in 0..sim.with(|world| world.profile.partitions) {
         sim.spawn(|sim| raise(sim, partition));
     }

@@ -74,7 +74,7 @@ async fn write_skew(transaction: &mut Transaction<'_>) {
 /// With this chance the transaction advances the projection to its snapshot.
 async fn use_projection(transaction: &mut Transaction<'_>, permille: u32) {
     let client = transaction.client;
-    if client.chance(permille) && client.sim.with(|world| world.has_change_rows) {
+    if client.chance(permille) {
         projection::advance(&client.sim, &mut transaction.snapshot).await;
     }
 }

@@ -27,7 +27,7 @@ use crate::transactions::{
     node::{
         commit::Commit,
         reader::{self, Snapshot},
-        timestamps, upgrade,
+        timestamps,
     },
 };
 
@@ -76,11 +76,7 @@ impl<'c> Transaction<'c> {
             catalogue,
             snapshot,
             append_counts,
-            reads: Reads::new(
-                &Pool::new(usize::MAX),
-                usize::MAX,
-                sim.with(|world| upgrade::cluster_level(world)),
-            ),
+            reads: Reads::new(&Pool::new(usize::MAX), usize::MAX),
             properties: PropertySet::All,
             known: BTreeMap::new(),
             writes: BTreeMap::new(),

@@ -62,15 +62,15 @@ pub fn read_rows(
     cut: &Cut,
     visit: RowVisitor<'_>,
 ) -> Result<(), ImportError> {
-    let mut builder = Builder::new(group, false);
+    let mut builder = Builder::new(group);
     let mut rows = FallibleRows { visit, index_rows: BTreeSet::new(), result: Ok(()) };
     let header = read_items(group, reader, cut, |key, value| {
         snapshot::take(&mut builder, key, value, &mut rows)?;
         Ok(rows.result.clone()?)
     })?;
     rows.flush();
-    let (layout, digest) = layout::row(cut.level, builder.sums);
-    rows.add(&layout::key(group), &[&layout]);
+    let digest = builder.digest.0;
+    rows.add(&layout::key(group), &[&layout::ROW]);
     rows.add(&Applied::key(group), &[&Applied { position: header.position, digest }.encode()]);
     Ok(rows.result?)
 }

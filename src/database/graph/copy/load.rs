@@ -24,7 +24,7 @@ use crate::{
     rows::{self, Applied, Creation, VersionItem, When},
     seal::Seal,
     session::Sessions,
-    stored::{Builder, Stored, Sums},
+    stored::{Builder, Stored},
 };
 
 /// The approximate number of rows that a version writes.
@@ -50,17 +50,16 @@ pub fn create_target<S: GraphStore>(
 ) -> Result<u128, StoreError> {
     let (level, activation) =
         (FeatureLevel::COMMIT_IDS, Activation { index: Index::ZERO, floor: Timestamp::ZERO });
-    let (mut batch, mut sums) = (Batch::new(), Sums::new(false));
+    let (mut batch, mut digest) = (Batch::new(), 0_u128);
     for (key, row) in [
         (level::key(group), level::row_with(level, Some(activation)).into()),
         (Seal::key(group), Seal { epoch: SealEpoch::LOADING, timestamp: Timestamp::ZERO }.encode()),
         (key(group), 0_u128.to_le_bytes().into()),
     ] {
-        sums.add(row_sum(&key, &row));
+        digest = digest.wrapping_add(row_sum(&key, &row));
         batch.put(key, row);
     }
-    let (layout, digest) = layout::row(level, sums);
-    batch.put(layout::key(group), layout);
+    batch.put(layout::key(group), layout::ROW);
     batch.put(Applied::key(group), Applied { position, digest }.encode());
     store.commit(batch).map(|()| digest)
 }
@@ -72,8 +71,7 @@ impl Applying<'_> {
         records: Vec<Record>,
     ) -> Result<Outcome, StoreError> {
         let Some(row) = self.overlay.get(&key(self.group))? else { return Ok(Outcome::Refused) };
-        let (mut sum, mut builder, mut outcome) =
-            (parse(&row)?, Builder::new(self.group, false), Outcome::Done);
+        let (mut sum, mut builder, mut outcome) = (parse(&row)?, Builder::new(self.group), Outcome::Done);
         (builder.activation, builder.horizon) = (self.activation, self.horizon.clone());
         self.overlay.reserve(records.len() * ROWS_PER_RECORD);
         for record in records {
@@ -83,7 +81,7 @@ impl Applying<'_> {
             };
             sum = sum.wrapping_add(added);
         }
-        self.sums.add(builder.sums.content);
+        self.digest += builder.digest;
         self.overlay.replace(&key(self.group), &sum.to_le_bytes()).map(|()| outcome)
     }
 

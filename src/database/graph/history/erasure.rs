@@ -70,6 +70,6 @@ impl Applying<'_> {
         let (when, activation) = (self.when(self.clock), self.activation);
         self.live_nodes.remove(identity);
         let next = Next { version: Cid::of(&block), generation, deleted: true, when, activation };
-        entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)
+        entity.append(self.group, next, block, &mut self.overlay, &mut self.digest)
     }
 }

@@ -116,7 +116,7 @@ impl Applying<'_> {
             let current = self.index_keys(entity, &entity.block);
             lost.filter(|key| !current.contains(*key)).for_each(|key| self.overlay.unset(key));
         }
-        self.sums.content = self.sums.content.wrapping_sub(version_sum(cid, when));
+        self.digest -= version_sum(cid, when);
         Ok(())
     }
 
@@ -148,7 +148,7 @@ impl Applying<'_> {
         keys.iter().for_each(|key| self.overlay.unset(key));
         let sum = version_sum(entity.version(), entity.head.when())
             .wrapping_add(id_sum(&entity.key, entity.head.id));
-        self.sums.content = self.sums.content.wrapping_sub(sum);
+        self.digest -= sum;
         Ok(())
     }
 }

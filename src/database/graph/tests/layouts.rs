@@ -1,27 +1,18 @@
 //! The layout of release 0.1, and its conversion.
 
-use std::ops::ControlFlow;
-
 use kotoba_store::graph_store::{Batch, StoreError};
 
 use super::{snapshots::busy_bench, *};
-use crate::{layout::State, read, rows::Applied};
+use crate::{migrate, rows::Applied};
 
 /// A store as that release would have left it, with rows that were changed before.
 fn old_store(bench: &Bench, change: impl FnOnce(&mut BTreeMap<Vec<u8>, Bytes>)) -> MemoryStore {
-    let mut rows = BTreeMap::new();
-    let state = State::of(&bench.store, GROUP).unwrap();
-    assert!(matches!(state, State::Released { .. }));
-    state
-        .scan(&bench.store, GROUP, None, &mut |key, row| {
-            rows.insert(key.to_vec(), Bytes::copy_from_slice(row));
-            ControlFlow::Continue(())
-        })
-        .unwrap();
+    let old = migrate::fixture::old_rows(&bench.store, GROUP).unwrap();
+    let mut rows = old.into_iter().map(|(key, row)| (key, row.into())).collect();
     change(&mut rows);
     let (store, mut batch) = (MemoryStore::new(), Batch::new());
     rows.into_iter().for_each(|(key, row)| batch.put(key, row));
-    let applied = Applied { position: bench.machine.applied(), digest: bench.machine.digest() };
+    let applied = Applied { position: bench.machine.applied(), digest: 0 };
     batch.put(Applied::key(GROUP), applied.encode());
     store.commit(batch).unwrap();
     store
@@ -59,9 +50,9 @@ fn an_interrupted_conversion_is_done_again() {
     assert!(commits > 4, "a conversion takes several commits: {commits}");
 }
 
-/// The digest of a known state as that release had it: replicas of both have to agree.
+/// The digest is that release's own, so the fixture has the rows that it had.
 #[test]
-fn a_digest_of_the_first_level_is_that_of_release_0_1() {
+fn the_fixture_writes_the_rows_of_release_0_1() {
     let mut bench = Bench::new();
     let [a, b] = ["a", "b"].map(|name| bench.ok(create_node(name)).cid);
     let edge = bench.ok(create_edge(a, "knows", b, 1)).cid;
@@ -70,7 +61,9 @@ fn a_digest_of_the_first_level_is_that_of_release_0_1() {
     bench.ok(GraphOperation::DeleteNode { cid: b });
     bench.ok(delete_edge(edge, 1));
     bench.ok(create_node("b"));
-    assert_eq!(format!("{:032x}", bench.machine.digest()), "dc912646df9de5e95be31ce1df62c75f");
+    let rows = migrate::fixture::old_rows(&bench.store, GROUP).unwrap();
+    let sum = rows.iter().map(|(key, row)| digest::row_sum(key, row)).fold(0, u128::wrapping_add);
+    assert_eq!(format!("{sum:032x}"), "dc912646df9de5e95be31ce1df62c75f");
 }
 
 #[test]
@@ -133,38 +126,18 @@ fn rows_that_contradict_each_other_are_found() {
     }
 }
 
-/// A reader may ask a node of release 0.1 for the next page, or come from one.
 #[test]
-fn pages_of_the_first_level_go_on_where_release_0_1_would() {
-    let mut bench = busy_bench(FeatureLevel::FIRST);
-    let page = |bench: &Bench, after: Option<Vec<u8>>| {
-        let page = read::Page { after, ..read::Page::first(97) };
-        read::live_of_kind(&bench.store, GROUP, None, &page).unwrap()
-    };
-    let first = page(&bench, None);
-    let last = first.items.last().expect("a full page").cid;
-    assert_eq!(first.resume, Some(rows::key(GROUP, 0x10, &[last.digest()])));
-    // The level rises in between.
-    let raise = level_entry(FeatureLevel::CURRENT);
-    bench.apply(&[(bench.machine.applied().index.next(), Term(1), &raise)]);
-    let (mut found, mut after) = (first.items, first.resume);
-    while let Some(key) = after {
-        let next = page(&bench, Some(key));
-        found.extend(next.items);
-        after = next.resume;
-    }
-    let (mut all, mut after) = (Vec::new(), None);
-    loop {
-        let next = page(&bench, after);
-        all.extend(next.items);
-        after = next.resume;
-        if after.is_none() {
-            break;
-        }
-    }
-    let sorted = |mut entities: Vec<read::Entity>| {
-        entities.sort_by_key(|entity| entity.cid);
-        entities
-    };
-    assert_eq!(sorted(found), sorted(all));
+fn a_level_1_partition_of_a_later_release_adopts_its_content_digest() {
+    let bench = busy_bench(FeatureLevel::FIRST);
+    let (expected, digest) = (rows_of(&bench.store), bench.machine.digest());
+    let mut batch = Batch::new();
+    batch.put(layout::key(GROUP), [&layout::ROW[..], &digest.to_le_bytes()].concat());
+    batch.put(Applied::key(GROUP), Applied { position: bench.machine.applied(), digest: 7 }.encode());
+    bench.store.commit(batch).unwrap();
+    // A snapshot can be built before the partition is opened.
+    let stream =
+        Vec::from_iter(snapshot::export(bench.store.view(), GROUP).unwrap().flat_map(Result::unwrap));
+    assert_eq!(snapshot::check(GROUP, &mut &stream[..]).unwrap().digest, digest);
+    assert_eq!(GraphMachine::open(&bench.store, GROUP).unwrap().digest(), digest);
+    assert_eq!(rows_of(&bench.store), expected);
 }

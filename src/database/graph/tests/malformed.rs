@@ -6,6 +6,7 @@ use super::*;
 use crate::{
     digest::full_digest,
     layout::State,
+    migrate::fixture::old_rows,
     snapshot::{ImportError, export, import},
 };
 
@@ -26,13 +27,17 @@ impl Snapshot {
         let edge = bench.ok(create_edge(a, "deleted", b, 1)).cid;
         bench.ok(delete_edge(edge, 1));
         bench.ok(update_node(a, "x", 1));
-        let (state, mut items) = (State::of(&bench.store, GROUP).unwrap(), BTreeMap::new());
+        let position = bench.machine.applied();
+        if level == FeatureLevel::FIRST {
+            return Self { state: State::Rows, position, items: old_rows(&bench.store, GROUP).unwrap() };
+        }
+        let (state, mut items) = (State::Content, BTreeMap::new());
         let mut collect = |key: &[u8], value: &[u8]| {
             items.insert(key.to_vec(), value.to_vec());
             ControlFlow::Continue(())
         };
         state.scan(&bench.store, GROUP, None, &mut collect).unwrap();
-        Self { state, position: bench.machine.applied(), items }
+        Self { state, position, items }
     }
 
     fn with(&self, key: Vec<u8>, value: &[u8]) -> Self {
@@ -65,6 +70,16 @@ impl Snapshot {
         let (store, stream) = (Bench::new().store, self.encode());
         let before = rows_of(&store);
         match import(&store, GROUP, &mut Cursor::new(&stream)) {
+            Ok(header) if self.state == State::Rows => {
+                assert_eq!(full_digest(&store, GROUP).unwrap().0, header.digest);
+                // The rows at an edge's ends are derived anew.
+                let contents = |mut rows: BTreeMap<Vec<u8>, Vec<u8>>| {
+                    rows.retain(|key, _| !matches!(key[4], 0x20 | 0x21));
+                    rows.into_keys().collect::<Vec<_>>()
+                };
+                assert_eq!(contents(old_rows(&store, GROUP).unwrap()), contents(self.items.clone()));
+                true
+            }
             Ok(header) => {
                 assert_eq!(full_digest(&store, GROUP), Ok((header.digest, self.items.len() as u64)));
                 let exported: Vec<u8> =
@@ -147,7 +162,7 @@ pub(super) fn edge_with_oversized_label() -> Bytes {
 #[test]
 fn an_oversized_edge_label_in_a_version_1_stream_is_refused() {
     let block = edge_with_oversized_label();
-    let key = rows::key(GROUP, released::FIRST, &[Cid::of(&block).digest()]);
+    let key = rows::key(GROUP, 0x10, &[Cid::of(&block).digest()]);
     let row = [&[2][..], &2_u64.to_le_bytes(), &block].concat();
     assert!(!Snapshot::sample(FeatureLevel::FIRST).with(key, &row).imports());
 }

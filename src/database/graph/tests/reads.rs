@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::*;
 use crate::read::{
     self, Detail, EdgeRef, Page, PageOf, block, by_property, contains, edges_by_label, edges_with_label,
-    entity, in_edges, live_generation_of, living, locate, out_edges,
+    entity, in_edges, live_generation_of, live_of_kind, locate, out_edges,
 };
 
 use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
@@ -55,7 +55,7 @@ fn a_deleted_node_takes_its_edges_along_for_good() {
         let out = edges(out_edges(&bench.store, GROUP, a, None, &all()).unwrap()).len();
         let into = edges(in_edges(&bench.store, GROUP, b, None, &all()).unwrap()).len();
         let label = edges(edges_by_label(&bench.store, GROUP, "l", &all()).unwrap()).len();
-        let living = living(&bench.store, GROUP, &all()).unwrap().items.len();
+        let living = live_of_kind(&bench.store, GROUP, None, &all()).unwrap().items.len();
         (out, into, label, living, entity(&bench.store, GROUP, edge).unwrap().expect("it exists").deleted)
     };
     assert_eq!(visible(&bench), (0, 0, 0, 1, true));
@@ -104,7 +104,8 @@ fn pages_cover_everything_once() {
     {
         let (mut found, mut after) = (Vec::new(), None);
         loop {
-            let page = living(&bench.store, GROUP, &Page { after, limit, examine, bytes }).unwrap();
+            let page =
+                live_of_kind(&bench.store, GROUP, None, &Page { after, limit, examine, bytes }).unwrap();
             assert!(page.items.len() <= limit.min(examine).min(bytes));
             found.extend(page.items.into_iter().map(|entity| entity.cid));
             after = page.resume;
@@ -146,7 +147,7 @@ fn scans_show_changed_deleted_and_revived_entities_as_they_are() {
     };
     let x = found(by_property(&bench.store, GROUP, "x", &Value::Int(1), &all()).unwrap());
     assert_eq!(x, those(&nodes, &|n| n % 4 == 0));
-    let all_living = found(living(&bench.store, GROUP, &all()).unwrap());
+    let all_living = found(live_of_kind(&bench.store, GROUP, None, &all()).unwrap());
     let living_edges = those(&edges, &|n| n % 4 == 0 || n % 4 == 3);
     assert_eq!(found(edges_with_label(&bench.store, GROUP, "next", &all()).unwrap()), living_edges);
     assert_eq!(all_living, &those(&nodes, &|n| n % 4 != 1) | &living_edges);

@@ -114,7 +114,7 @@ impl Applying<'_> {
                     when,
                     activation: self.activation,
                 };
-                current.append(group, next, block, &mut self.overlay, &mut self.sums)
+                current.append(group, next, block, &mut self.overlay, &mut self.digest)
             }
             (Ok(Block::Node(_)), None) => {
                 self.log_change(version, Kind::Node, first, None);
@@ -124,7 +124,7 @@ impl Applying<'_> {
                     block,
                     Creation { when: first, id },
                     &mut self.overlay,
-                    &mut self.sums,
+                    &mut self.digest,
                 );
                 self.follow(node, write.then, when)
             }
@@ -137,7 +137,7 @@ impl Applying<'_> {
                     Creation { when: first, id },
                     self.activation,
                     &mut self.overlay,
-                    &mut self.sums,
+                    &mut self.digest,
                 );
                 self.follow(edge, write.then, when)
             }
@@ -163,8 +163,14 @@ impl Applying<'_> {
         let creation = Creation { when, id: numeric_id::in_key(key) };
         let place = (place.row(self.group), Origin { target, key: Some(key.to_owned()), created: None });
         let version = (version, damaged(then)?.into());
-        let entity =
-            Stored::begin_truncated(self.group, place, version, creation, &mut self.overlay, &mut self.sums)?;
+        let entity = Stored::begin_truncated(
+            self.group,
+            place,
+            version,
+            creation,
+            &mut self.overlay,
+            &mut self.digest,
+        )?;
         self.log_change(entity.identity, entity.head.kind(), when, None);
         Ok(())
     }
@@ -176,7 +182,7 @@ impl Applying<'_> {
         let next =
             Next { version: Cid::of(&block), generation, deleted: false, when, activation: self.activation };
         self.log_change(entity.identity, entity.head.kind(), when, Some(entity.head.index));
-        entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)
+        entity.append(self.group, next, block, &mut self.overlay, &mut self.digest)
     }
 
     /// Removes a row, and returns its value if it existed.

@@ -107,11 +107,7 @@ impl Transaction {
             }
         }
         let requests = self.node_requests(missing);
-        // Below feature level 9 validation compares the responses.
-        let responses = match self.reads.has_conflict_keys() {
-            true => self.ask_unrecorded(&requests, blocks).await?,
-            false => self.ask_for(requests, blocks).await?,
-        };
+        let responses = self.ask_unrecorded(&requests, blocks).await?;
         page.add_answers(&responses)?;
         for found in responses.into_iter().flat_map(|response| response.found).filter(|found| !found.deleted)
         {

@@ -44,11 +44,6 @@ pub(crate) struct OwnIdIndex {
 }
 
 impl Transaction {
-    /// Whether the transaction began at the feature level that allocates ids, and seeks them.
-    pub(crate) fn has_allocated_ids(&self) -> bool {
-        self.reads.has_conflict_keys()
-    }
-
     /// Remembers the ids in some responses, if the client gets them with its entities.
     pub(super) fn note_ids(&mut self, responses: &[ReadResponse]) {
         let found = || responses.iter().flat_map(|response| &response.found);
@@ -69,10 +64,6 @@ impl Transaction {
     }
 
     pub(crate) async fn ids_of(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, ClusterError> {
-        // A restored cluster has allocated ids before it has reached their level. An older member knows only derived ones.
-        if !self.has_allocated_ids() && !self.environment.reads_allocated_ids() {
-            return Ok(entities.iter().map(|entity| derived_id(entity.identity())).collect());
-        }
         let projection = self.any_projection();
         let known = |entity: &EntityRef| {
             let identity = entity.identity();

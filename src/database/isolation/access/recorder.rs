@@ -22,7 +22,7 @@ impl Transaction {
             self.supervisor.reads_all_properties();
         }
         if !self.is_read_only() {
-            self.reads.add_pushed_down(pages.collect());
+            self.reads.add_pushed_down(&Vec::from_iter(pages));
         }
     }
 

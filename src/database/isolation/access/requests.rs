@@ -54,7 +54,6 @@ impl Transaction {
                 .for_each(|found| self.write_set.read(found));
         }
         if self.may_write()
-            && self.reads.has_conflict_keys()
             && requests
                 .iter()
                 .all(|request| matches!(*request.question, ReadOp::Nodes(_) | ReadOp::NodesLike(_)))

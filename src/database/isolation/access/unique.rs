@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_error::ClusterError;
 use kotoba_graph::mvcc::Identity;
 use kotoba_query::{IndexKey, Node, NodeFilter, Projection, Value};
@@ -17,10 +16,9 @@ pub(super) struct KeyHolder {
 }
 
 impl Transaction {
-    /// A key that is unique in the snapshot and that a filter has all values of. Members below feature level 10 drop it without notice.
+    /// A key that is unique in the snapshot and that a filter has all values of.
     fn unique_key(&self, filter: &NodeFilter) -> Option<(&IndexKey, Vec<Value>)> {
-        let constraints =
-            self.snapshot().constraints().filter(|_| self.options.level >= FeatureLevel::COMMIT_IDS)?;
+        let constraints = self.snapshot().constraints()?;
         let value = |name: &Arc<str>| {
             filter.equal.iter().find(|(own, _)| own == name).map(|(_, value)| value.clone())
         };

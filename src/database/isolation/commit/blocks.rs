@@ -84,7 +84,7 @@ impl Transaction {
         if let Some(key) = self.write_set.keys.reuse() {
             return Ok(key);
         }
-        let key = self.environment.entity_key(self.has_allocated_ids()).await?;
+        let key = self.environment.entity_key().await?;
         self.write_set.keys.push(&key);
         Ok(key)
     }
@@ -132,12 +132,10 @@ impl Transaction {
     pub(crate) async fn writes(
         &mut self,
         memory: &mut Reservation,
-        can_stage: bool,
     ) -> Result<BTreeMap<PartitionId, Vec<Write>>, CommitError> {
-        self.make_deferred_reads().await?;
         self.read_bases().await?;
         let mut writes: BTreeMap<PartitionId, Vec<Write>> = BTreeMap::new();
-        let copied_max = if can_stage { COMMIT_COPIES * COPIED_BYTES_MAX } else { usize::MAX };
+        let copied_max = COMMIT_COPIES * COPIED_BYTES_MAX;
         let mut charge = |write: &Write| {
             memory.add(if memory.bytes() < copied_max { COMMIT_COPIES * write.size() } else { write.size() })
         };

@@ -91,12 +91,12 @@ impl Transaction {
         Ok(!self.write_set.is_empty())
     }
 
-    pub fn prepare(&mut self, can_stage: bool) -> BoxFuture<'_, Result<PreparedWrites, CommitError>> {
+    pub fn prepare(&mut self) -> BoxFuture<'_, Result<PreparedWrites, CommitError>> {
         Box::pin(async move {
             let constraints = self.environment.constraints()?;
             self.check(&constraints).await?;
             let mut memory = self.reserve(Purpose::Commit);
-            let writes = self.writes(&mut memory, can_stage).await?;
+            let writes = self.writes(&mut memory).await?;
             memory.before_use()?;
             Ok(PreparedWrites {
                 writes,
@@ -112,13 +112,11 @@ impl Transaction {
         writes: BTreeMap<PartitionId, Vec<Write>>,
         header: CommitHeader,
     ) -> Result<CommitPlan, ClusterError> {
-        self.make_deferred_reads().await?;
         self.widen_unique_reads(Some(header.version));
         // The primary needs one entry fewer, so choose the partition with the most writes.
         let (&primary, _) =
             writes.iter().max_by_key(|(_, writes)| writes.len()).expect("there is a partition with writes");
-        let (properties, empty) =
-            (self.supervisor.properties().get(), Reads::new(self.supervisor.pool(), 0, self.options.level));
+        let (properties, empty) = (self.supervisor.properties().get(), Reads::new(self.supervisor.pool(), 0));
         let context = CommitContext {
             attempt: self.attempt(),
             start: self.timestamp(),

@@ -6,7 +6,7 @@ use kotoba_consensus::raft::GroupId;
 use kotoba_error::ClusterError;
 use kotoba_graph::{
     guard::CommitHeader,
-    transaction::{Entry, Seen, Write, staging},
+    transaction::{Entry, Write, staging},
 };
 use kotoba_placement::PartitionId;
 use kotoba_txn::{AppendCounts, Attempt, Plan, PropertySet, SingleNodeCommit, Timestamp, WriteScope};
@@ -26,7 +26,7 @@ pub struct CommitContext {
 
 /// A transaction that is ready to commit.
 pub struct CommitPlan {
-    plan: Plan<Write, Seen>,
+    plan: Plan<Write>,
     rules: CommitRules,
 }
 
@@ -60,14 +60,11 @@ impl CommitPlan {
     }
 
     /// The condition and the entry of a single-node commit, if that would save anything.
-    pub fn single_node(&self, can_stage: bool) -> Option<(SingleNodeCommit, impl FnOnce() -> Entry)> {
+    pub fn single_node(&self) -> Option<(SingleNodeCommit, impl FnOnce() -> Entry)> {
         let (Plan { from, primary, writes, reads, .. }, context) = (&self.plan, &self.rules.context);
         let since = context.append_counts.filter(|_| writes.len() == 1 && reads.is_none())?;
         let writes = &writes[primary];
-        if can_stage
-            && writes.len() > 1
-            && writes.iter().map(Write::size).sum::<usize>() > staging().chunk_bytes
-        {
+        if writes.len() > 1 && writes.iter().map(Write::size).sum::<usize>() > staging().chunk_bytes {
             return None;
         }
         let condition = SingleNodeCommit {
@@ -79,7 +76,7 @@ impl CommitPlan {
     }
 
     /// The coordinator's plan. If other partitions were read, `tries_one_phase` decides whether to attempt a one-phase commit.
-    pub fn coordinate(self, tries_one_phase: impl FnOnce() -> bool) -> (Plan<Write, Seen>, CommitRules) {
+    pub fn coordinate(self, tries_one_phase: impl FnOnce() -> bool) -> (Plan<Write>, CommitRules) {
         let Self { mut plan, rules } = self;
         if plan.reads.is_none() {
             plan.reads =

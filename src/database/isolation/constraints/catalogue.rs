@@ -87,11 +87,6 @@ impl Rule {
     }
 }
 
-/// Whether programs below feature level 10 cannot decode an index.
-pub fn needs_level_10(index: &SearchIndex) -> bool {
-    index.kind == kotoba_query::SearchKind::FullText(kotoba_query::Analyzer::Cjk)
-}
-
 impl Catalogue {
     pub fn decode(bytes: &[u8]) -> Result<Self, ClusterError> {
         if bytes.is_empty() {

@@ -161,7 +161,6 @@ impl Transaction {
             }
             after = page.resume;
             if after.is_none() {
-                self.make_deferred_reads().await?;
                 break;
             }
         }

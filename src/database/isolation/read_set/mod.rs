@@ -1,6 +1,5 @@
 //! Records a transaction's reads in its [`ReadSet`], within its memory limit, and validates them.
 
-mod repeated;
 pub mod validation;
 
 use std::{
@@ -8,18 +7,17 @@ use std::{
     sync::Arc,
 };
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
     mvcc::{ReadOp, ReadResponse},
     read_set::ReadSet,
-    transaction::{Seen, Write, staging},
+    transaction::{Write, staging},
 };
 use kotoba_placement::PartitionId;
 use kotoba_query::{EntityKind, Pool, Selection, Share};
 use kotoba_txn::{ConflictKey, LocalReads, Predicates, PropertySet, ReadKeys, WriteScope};
 
-use crate::{read_set::repeated::RepeatedReads, reader::PartitionRead, values};
+use crate::{reader::PartitionRead, values};
 
 /// Predicates of a read set that a savepoint copies.
 const SAVED_PREDICATES_MAX: usize = 4096;
@@ -33,14 +31,11 @@ const PARTIAL_PREDICATES_MAX: usize = 1024;
 #[derive(Debug)]
 pub struct Reads {
     keys: ReadSet,
-    /// Present from feature level 10, where partitions return the versions that match its keys.
-    residual: Option<ResidualReads>,
+    residual: ResidualReads,
     /// The labels in which a seek by unique key was recorded as the node that it found.
     unique_labels: BTreeSet<Arc<str>>,
     memory: Share,
     charged: usize,
-    /// Present below feature level 9, where partitions cannot validate keys.
-    repeated: Option<RepeatedReads>,
 }
 
 /// Reads whose conflict keys are only a filter: a write conflicts if one of the selections also accepts its old or its new version.
@@ -52,18 +47,16 @@ struct ResidualReads {
 
 /// The reads before a statement.
 #[derive(Debug)]
-pub struct ReadSavepoint(ReadSet, Option<ResidualReads>, Option<repeated::Savepoint>);
+pub struct ReadSavepoint(ReadSet, ResidualReads);
 
 impl Reads {
-    pub fn new(pool: &Pool, bytes_max: usize, level: FeatureLevel) -> Self {
+    pub fn new(pool: &Pool, bytes_max: usize) -> Self {
         Self {
             keys: ReadSet::default(),
-            residual: (level >= FeatureLevel::COMMIT_IDS).then(ResidualReads::default),
+            residual: ResidualReads::default(),
             unique_labels: BTreeSet::new(),
             memory: Share::new(pool.clone(), "a transaction", bytes_max),
             charged: 0,
-            repeated: (level < FeatureLevel::CHANGE_ROWS)
-                .then(|| RepeatedReads::new(pool.clone(), bytes_max)),
         }
     }
 
@@ -72,23 +65,17 @@ impl Reads {
         self.add_questions(&Vec::from_iter(answered.iter().map(|(request, _)| request)));
         for (request, answer) in answered {
             self.keys.add_results(request.partition.group(), answer);
-            if let Some(repeated) = &mut self.repeated {
-                repeated.add(request, answer);
-            }
         }
         self.charge();
     }
 
     /// Records the pages that a fragment has read on other nodes.
-    pub(crate) fn add_pushed_down(&mut self, requests: Vec<PartitionRead>) {
-        self.add_questions(&Vec::from_iter(&requests));
+    pub(crate) fn add_pushed_down(&mut self, requests: &[PartitionRead]) {
+        self.add_questions(&Vec::from_iter(requests));
         self.charge();
-        if let Some(repeated) = &mut self.repeated {
-            repeated.defer(requests);
-        }
     }
 
-    /// Records reads that no partition has served. They count only from feature level 9.
+    /// Records reads that no partition has served.
     pub(crate) fn add_keys(&mut self, add: impl FnOnce(&mut ReadSet)) {
         add(&mut self.keys);
         self.charge();
@@ -96,7 +83,7 @@ impl Reads {
 
     pub(crate) fn add_selection(&mut self, partitions: impl Iterator<Item = GroupId>, selection: Selection) {
         let (kind, filter) = (selection.kind, values::filter(&selection.filter));
-        let residual = self.residual.as_mut().filter(|residual| {
+        let residual = Some(&mut self.residual).filter(|residual| {
             selection.has_condition()
                 && residual.selections.len() < bound!(SELECTIONS_MAX, 2)
                 && self.memory.try_hold(selection.bytes()).is_ok()
@@ -118,11 +105,6 @@ impl Reads {
 
     pub(crate) fn take_unique_labels(&mut self) -> BTreeSet<Arc<str>> {
         std::mem::take(&mut self.unique_labels)
-    }
-
-    /// Whether the transaction began at a feature level at which partitions validate conflict keys.
-    pub(crate) fn has_conflict_keys(&self) -> bool {
-        self.repeated.is_none()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -155,7 +137,7 @@ impl Reads {
     }
 
     fn residual(&self) -> Option<&ResidualReads> {
-        self.residual.as_ref().filter(|residual| !residual.selections.is_empty())
+        Some(&self.residual).filter(|residual| !residual.selections.is_empty())
     }
 
     fn all_keys(&self) -> impl Iterator<Item = &ReadSet> {
@@ -184,31 +166,25 @@ impl Reads {
     }
 
     /// What a one-phase commit carries, if no other partition was read.
-    pub fn within(&self, partition: PartitionId, properties: &PropertySet) -> Option<LocalReads<Seen>> {
-        match &self.repeated {
-            Some(repeated) => repeated.versions_within(partition).map(LocalReads::Versions),
-            None => match self.residual().filter(|_| !mutant!(OnePhaseOmitsResidualKeys)) {
-                None => self.keys.within(partition.group(), properties).map(LocalReads::Keys),
-                Some(residual) => {
-                    self.keys.within(partition.group(), properties)?;
-                    let mut keys = residual.keys.clone();
-                    keys.extend(&self.keys);
-                    keys.within(partition.group(), properties).map(LocalReads::CoarseKeys)
-                }
-            },
-        }
+    pub fn within(&self, partition: PartitionId, properties: &PropertySet) -> Option<LocalReads> {
+        let exact = self.keys.within(partition.group(), properties)?;
+        let Some(residual) = self.residual().filter(|_| !mutant!(OnePhaseOmitsResidualKeys)) else {
+            return Some(LocalReads::Keys(exact));
+        };
+        let mut keys = residual.keys.clone();
+        keys.extend(&self.keys);
+        keys.within(partition.group(), properties).map(LocalReads::CoarseKeys)
     }
 
-    /// What a one-phase commit with a commit timestamp carries, from feature level 10. `None`: the writes need locks.
+    /// What a one-phase commit with a commit timestamp carries. `None`: the writes need locks.
     ///
     /// A deleted node does: only its lock keeps a single write from linking to it.
     pub fn partial(
         &self,
         writes: &BTreeMap<GroupId, Vec<Write>>,
         properties: &PropertySet,
-    ) -> Option<LocalReads<Seen>> {
-        let (partition, writes) =
-            writes.first_key_value().filter(|_| writes.len() == 1 && self.residual.is_some())?;
+    ) -> Option<LocalReads> {
+        let (partition, writes) = writes.first_key_value().filter(|_| writes.len() == 1)?;
         let is_one_chunk = writes.iter().map(Write::size).sum::<usize>() <= staging().chunk_bytes;
         if !is_one_chunk || writes.iter().any(Write::deletes_node) && !mutant!(TimestampedCommitDeletesNode) {
             return None;
@@ -220,25 +196,18 @@ impl Reads {
         (keys.predicates.len() <= PARTIAL_PREDICATES_MAX).then_some(LocalReads::PartialKeys(keys))
     }
 
-    /// About how many entities or predicates validation handles.
+    /// About how many predicates validation handles.
     pub fn size(&self) -> usize {
-        self.repeated.as_ref().map_or(self.keys.len(), RepeatedReads::entities)
+        self.keys.len()
     }
 
     /// `None` if the reads are too many to copy.
     pub(crate) fn savepoint(&self) -> Option<ReadSavepoint> {
-        let repeated = match &self.repeated {
-            Some(repeated) => Some(repeated.savepoint()?),
-            None => None,
-        };
         (self.keys.len() <= bound!(SAVED_PREDICATES_MAX, 8))
-            .then(|| ReadSavepoint(self.keys.clone(), self.residual.clone(), repeated))
+            .then(|| ReadSavepoint(self.keys.clone(), self.residual.clone()))
     }
 
-    pub(crate) fn roll_back_to(&mut self, ReadSavepoint(keys, residual, savepoint): ReadSavepoint) {
+    pub(crate) fn roll_back_to(&mut self, ReadSavepoint(keys, residual): ReadSavepoint) {
         (self.keys, self.residual) = (keys, residual);
-        if let Some((repeated, savepoint)) = self.repeated.as_mut().zip(savepoint) {
-            repeated.roll_back_to(savepoint);
-        }
     }
 }

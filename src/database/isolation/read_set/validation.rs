@@ -80,9 +80,6 @@ impl Reads {
         reader: &mut impl ValidationReader,
         on_round: impl Fn(),
     ) -> Result<bool, ClusterError> {
-        if let Some(repeated) = &self.repeated {
-            return Box::pin(repeated.is_unchanged(reader)).await;
-        }
         let mut exact = self.keys.validation(start, properties).without(skipped);
         if let Some(residual) = self.residual() {
             // A few other keys join the filter. Mostly nothing passes it, and one round is enough.

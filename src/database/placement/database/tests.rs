@@ -26,7 +26,7 @@ impl Cluster {
     }
 
     fn plan(&self) -> Plan<'_> {
-        Plan::at_level(self.0.state(), self.0.absent(), FeatureLevel::CURRENT)
+        Plan::with_absent(self.0.state(), self.0.absent())
     }
 
     fn prepare(&self, command: DatabaseCommand) -> DirectoryChange {
@@ -90,8 +90,7 @@ impl Cluster {
 
     /// The minimum and maximum number of replicas per node, and of leaderships per node.
     fn shares(&self) -> [(usize, usize); 2] {
-        let leaders =
-            preferred_leaders(&self.0.state().map, &self.0.directory(), |_| true, FeatureLevel::CURRENT);
+        let leaders = preferred_leaders(&self.0.state().map, &self.0.directory(), |_| true);
         let mut counts = BTreeMap::from_iter(self.0.state().voting().map(|(peer, _)| (peer, [0, 0])));
         for (id, _) in self.0.directory().iter() {
             let partition = id.home().group(GroupId(1));

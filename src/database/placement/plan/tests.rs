@@ -22,7 +22,6 @@ struct Cluster {
     /// Nodes that receive nothing.
     dead: BTreeSet<PeerId>,
     absent: BTreeSet<PeerId>,
-    level: FeatureLevel,
 }
 
 impl Cluster {
@@ -30,18 +29,11 @@ impl Cluster {
         let state = MetaState::genesis(&members(nodes), partitions, factor).expect("a plain cluster");
         let groups: Vec<_> = state.map.groups.iter().map(GroupDescriptor::desired).collect();
         let copies = groups.iter().flat_map(Configuration::members).collect();
-        Self {
-            state,
-            groups,
-            copies,
-            dead: BTreeSet::new(),
-            absent: BTreeSet::new(),
-            level: FeatureLevel::FIRST,
-        }
+        Self { state, groups, copies, dead: BTreeSet::new(), absent: BTreeSet::new() }
     }
 
     fn balanced(nodes: u8) -> Self {
-        Self { level: FeatureLevel::CURRENT, ..Self::new(nodes, 64, 3) }
+        Self::new(nodes, 64, 3)
     }
 
     fn apply(&mut self, command: MetaCommand) -> MetaOutcome {
@@ -67,7 +59,7 @@ impl Cluster {
 
     /// The meta group's leader proposes the plan's commands.
     fn propose(&mut self) -> usize {
-        let commands = Plan::at_level(&self.state, &self.absent, self.level).next_commands();
+        let commands = Plan::with_absent(&self.state, &self.absent).next_commands();
         for command in &commands {
             let outcome = self.apply(command.clone());
             assert_eq!(outcome, MetaOutcome::Done, "{command:?} was proposed for {:?}", self.state);
@@ -146,7 +138,7 @@ impl Cluster {
             assert!(group.is_desired_configuration(configuration), "{group:?}");
             assert!(group.data_voters().all(|place| voting.contains(&place.peer)), "{group:?}");
         }
-        let outstanding = Plan::at_level(&self.state, &BTreeSet::new(), self.level).outstanding();
+        let outstanding = Plan::with_absent(&self.state, &BTreeSet::new()).outstanding();
         assert!(outstanding.values().all(|rest| *rest == Outstanding::default()), "{outstanding:?}");
         assert!(
             self.state.active().all(|(_, member)| member.role != MemberRole::Leaving),
@@ -221,8 +213,7 @@ fn assert_even(shares: &[usize]) {
 }
 
 fn leaderships(cluster: &Cluster, is_willing: impl Fn(PeerId) -> bool) -> Vec<usize> {
-    let mut leaders =
-        balance::preferred_leaders(&cluster.state.map, &Directory::default(), is_willing, cluster.level);
+    let mut leaders = balance::preferred_leaders(&cluster.state.map, &Directory::default(), is_willing);
     leaders.remove(&GroupId::META);
     assert!(
         leaders
@@ -240,12 +231,7 @@ fn leaderships(cluster: &Cluster, is_willing: impl Fn(PeerId) -> bool) -> Vec<us
 fn a_lone_partition_and_the_meta_group_prefer_one_willing_leader() {
     for (nodes, unwilling) in (3..=7).flat_map(|nodes| (0..=3).map(move |peer| (nodes, PeerId(peer)))) {
         let map = Cluster::new(nodes, 1, 3).state.map;
-        let leaders = balance::preferred_leaders(
-            &map,
-            &Directory::default(),
-            |peer| peer != unwilling,
-            FeatureLevel::CURRENT,
-        );
+        let leaders = balance::preferred_leaders(&map, &Directory::default(), |peer| peer != unwilling);
         let leader = leaders[&GroupId::META];
         assert!(leader != unwilling && leaders[&GroupId(1)] == leader, "{nodes} nodes: {leaders:?}");
         assert!(map.groups.iter().all(|group| group.replica_at(leader).is_some()));
@@ -254,17 +240,13 @@ fn a_lone_partition_and_the_meta_group_prefer_one_willing_leader() {
 
 #[test]
 fn the_oracle_leads_no_partition_among_eight_willing_nodes() {
-    let (old, new) = (FeatureLevel::CHANGE_ROWS, FeatureLevel::COMMIT_IDS);
-    for (nodes, willing, level, leading) in
-        [(7, 7, new, 7), (8, 8, new, 7), (8, 7, new, 7), (9, 9, old, 9), (9, 9, new, 8)]
-    {
+    for (nodes, willing, leading) in [(7, 7, 7), (8, 8, 7), (8, 7, 7), (9, 9, 8)] {
         let mut cluster = Cluster::balanced(nodes);
         cluster.run_to_convergence();
-        cluster.level = level;
         let is_willing = |peer: PeerId| peer.0 <= willing;
         let mut shares = leaderships(&cluster, is_willing);
-        let oracle = balance::preferred_leaders(&cluster.state.map, &Directory::default(), is_willing, level)
-            [&GroupId::META];
+        let oracle =
+            balance::preferred_leaders(&cluster.state.map, &Directory::default(), is_willing)[&GroupId::META];
         assert_eq!(shares[oracle.0 as usize - 1] == 0, leading < willing, "{shares:?}");
         shares.retain(|share| *share > 0);
         assert_eq!(shares.len(), leading as usize);
@@ -653,7 +635,7 @@ fn a_rebuild_waits_for_the_disks_that_lack_room() {
     cluster.run_to_convergence();
     let peers = Vec::from_iter(cluster.state.active().map(|(peer, _)| peer));
     cluster.absent.insert(peers[4]);
-    let plan = Plan::at_level(&cluster.state, &cluster.absent, cluster.level);
+    let plan = Plan::with_absent(&cluster.state, &cluster.absent);
     let with_room = |spare_bytes| {
         let capacity = Capacity { stored_bytes: 40_000, spare_bytes, is_full: false };
         plan.next_commands_within(&Capacities(peers.iter().map(|peer| (*peer, capacity)).collect()))
@@ -663,10 +645,8 @@ fn a_rebuild_waits_for_the_disks_that_lack_room() {
     let (commands, too_full) = with_room(2_000);
     assert!(commands.len() <= 1 && plan.next_commands().len() > 1, "{commands:?}");
     assert_eq!(too_full, peers[..4].iter().copied().collect());
-    // A member that has just restarted has not reported yet. Older releases never do.
+    // A member that has just restarted has not reported yet.
     assert_eq!(plan.next_commands_within(&Capacities::default()), (commands, too_full));
-    let plan = Plan::at_level(&cluster.state, &cluster.absent, FeatureLevel::CHANGE_ROWS);
-    assert_eq!(plan.next_commands_within(&Capacities::default()).0, plan.next_commands());
 }
 
 #[test]
@@ -679,7 +659,7 @@ fn a_move_is_not_redirected_to_a_disk_that_lacks_room() {
     cluster.absent.insert(peers[4]);
     cluster.propose();
     cluster.absent.insert(peers[3]);
-    let plan = Plan::at_level(&cluster.state, &cluster.absent, cluster.level);
+    let plan = Plan::with_absent(&cluster.state, &cluster.absent);
     let redirections = |spare_bytes| {
         let capacity = Capacity { stored_bytes: 40_000, spare_bytes, is_full: false };
         let capacities = Capacities(peers.iter().map(|peer| (*peer, capacity)).collect());

@@ -8,8 +8,6 @@
 mod batch;
 mod buffered;
 #[cfg(feature = "node")]
-mod fjall;
-#[cfg(feature = "node")]
 mod key_length;
 mod memory;
 #[cfg(feature = "redb")]
@@ -21,8 +19,6 @@ mod tests;
 
 #[doc(hidden)]
 pub use self::batch::{Change, Known};
-#[cfg(feature = "node")]
-pub use self::fjall::{Compaction, FjallStore, FjallView, StoreOptions};
 #[cfg(feature = "redb")]
 pub use self::redb::{RedbStore, RedbView};
 #[cfg(feature = "node")]

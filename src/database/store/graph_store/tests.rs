@@ -157,14 +157,6 @@ macro_rules! contract {
         }
 
         #[cfg(feature = "node")]
-        mod fjall_store {
-            $(#[test] fn $check() {
-                let directory = tempfile::tempdir().expect("a temporary directory");
-                super::$check(&super::open(directory.path()));
-            })+
-        }
-
-        #[cfg(feature = "node")]
         mod tables_store {
             $(#[test] fn $check() {
                 let directory = tempfile::tempdir().expect("a temporary directory");
@@ -189,11 +181,6 @@ contract!(
     a_groups_view_shows_the_group_as_it_was,
     many_rows_are_cleared
 );
-
-#[cfg(feature = "node")]
-fn open(directory: &std::path::Path) -> FjallStore {
-    FjallStore::open(directory, &StoreOptions::default()).expect("the directory is usable")
-}
 
 #[cfg(feature = "redb")]
 fn open_redb(directory: &std::path::Path) -> RedbStore {
@@ -393,34 +380,6 @@ impl GraphStore for Counting {
 }
 
 #[cfg(feature = "node")]
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(12))]
-
-    #[test]
-    fn fjall_store_behaves_like_a_map_over_restarts(batches in any_batches()) {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        behaves_like_a_map(open(directory.path()), &batches, |store| {
-            store.persist().unwrap();
-            drop(store);
-            open(directory.path())
-        });
-    }
-}
-
-#[cfg(feature = "node")]
-#[test]
-fn fjall_store_is_locked_while_open_and_refuses_what_is_no_directory() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let store = open(directory.path());
-    let second = FjallStore::open(directory.path(), &StoreOptions::default());
-    assert!(matches!(second, Err(StoreError::Io { action: "open", .. })));
-    assert!(store.disk_bytes().unwrap() > 0);
-    let file = directory.path().join("file");
-    std::fs::write(&file, b"x").unwrap();
-    assert!(FjallStore::open(&file, &StoreOptions::default()).is_err());
-}
-
-#[cfg(feature = "node")]
 #[test]
 fn stores_on_disk_check_the_length_of_keys() {
     fn check(store: &impl GraphStore) {
@@ -441,7 +400,6 @@ fn stores_on_disk_check_the_length_of_keys() {
         assert_eq!(values(KeyRange { start: Vec::new(), end: Some(long) }), b"below");
         assert_eq!(values(KeyRange::prefix(&vec![u8::MAX; 70_000])), b"");
     }
-    check(&open(tempfile::tempdir().unwrap().path()));
     check(&tables::open(tempfile::tempdir().unwrap().path()));
 }
 
@@ -461,16 +419,15 @@ fn a_buffered_store_tells_its_size_and_scrubs_the_files_below() {
             Err(_) => std::fs::read(path).is_ok_and(|bytes| bytes.windows(6).any(|it| it == b"secret")),
         }
     }
-    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    check_size(open(directories[0].path()));
-    check_size(open_redb(directories[1].path()));
-    let store = BufferedStore::new(tables::open(directories[2].path()));
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    check_size(open_redb(directories[0].path()));
+    let store = BufferedStore::new(tables::open(directories[1].path()));
     put(&store, b"row to erase", b"secret");
     check_size(store.clone());
-    assert!(has_secret(directories[2].path()));
+    assert!(has_secret(directories[1].path()));
     put(&store, b"row to erase", b"public");
     while !store.scrub(1).unwrap() {
         std::thread::yield_now();
     }
-    assert!(!has_secret(directories[2].path()));
+    assert!(!has_secret(directories[1].path()));
 }

@@ -31,8 +31,7 @@ mod tests;
 
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
-use kotoba_client::{Client, no_marks};
+use kotoba_client::Client;
 use kotoba_graph::{Change, Cid};
 use kotoba_query::Map;
 use kotoba_rpc::{error::ClusterError, net::database::repartitioned};
@@ -197,16 +196,8 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     let mut cluster = Cluster {
         client: client.clone(),
         partitions: client.partitions().await?,
-        supports_marks: client.supports_marks().await?,
-        takes_batches: false,
+        takes_batches: !options.dry_run && start_oracle(client).await,
     };
-    if load.has_marks && !cluster.supports_marks {
-        return Err(no_marks());
-    }
-    if cluster.supports_marks && !options.dry_run {
-        cluster.takes_batches = start_oracle(client).await
-            && client.status().await?.feature_level >= FeatureLevel::COMMIT_IDS.number();
-    }
     let began = Instant::now();
     let mut existing = compare_in_one_layout(&mut cluster, load, options).await?;
 
@@ -228,10 +219,9 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
             Some(Existing::Keyed(edge)) => Some(edge),
             None => None,
         };
-        let needs_level = edge.marks.edge_key.is_some() && !cluster.supports_marks;
-        let step = if needs_level { None } else { Step::of_edge(&edge, existing, ends)? };
+        let step = Step::of_edge(&edge, existing, ends)?;
         if step.is_none() {
-            let record = postcard::to_vec(&(edge.place, edge.name, needs_level)).map_err(no_room)?;
+            let record = postcard::to_vec(&(edge.place, edge.name)).map_err(no_room)?;
             left_out.push(&[&edge.place.sort_key()], &[&record]).map_err(no_room)?;
         }
         Ok(step)
@@ -284,7 +274,7 @@ async fn compare_in_one_layout(
 
 /// Finds what the cluster has of the files, and refuses what would merge or duplicate nodes.
 async fn compare(
-    Cluster { client, partitions, supports_marks, .. }: &Cluster,
+    Cluster { client, partitions, .. }: &Cluster,
     load: &mut Load<Spools>,
     options: &Options,
 ) -> Result<Option<ExistingEdges>, ClusterError> {
@@ -302,7 +292,7 @@ async fn compare(
             retyped_edges::check(client, load).await?;
         }
     }
-    match has_matches && *supports_marks {
+    match has_matches {
         true => ExistingEdges::find(client, &mut load.sink, *partitions).await,
         false => Ok(None),
     }
@@ -317,15 +307,15 @@ fn report_left_out(
 ) -> Result<(), ClusterError> {
     let mut edges = edges.finish().map_err(no_room)?;
     while let Some((_, record)) = edges.peek() {
-        let (place, Ends { label, from, to }, needs_level) = postcard::from_bytes(record).map_err(no_room)?;
-        let why = if needs_level {
-            "edges with a key, or equal to others, need feature level 4"
-        } else {
-            END_MISSING
-        };
-        skipped.entry(why).or_insert_with(|| (0, files.name(place).to_string())).0 += 1;
+        let (place, Ends { label, from, to }) = postcard::from_bytes(record).map_err(no_room)?;
+        skipped.entry(END_MISSING).or_insert_with(|| (0, files.name(place).to_string())).0 += 1;
         if let Some(rejects) = &mut rejects {
-            rejects.add(files, place, why, &json!({ "edge": label, "from": from, "to": to }).to_string())?;
+            rejects.add(
+                files,
+                place,
+                END_MISSING,
+                &json!({ "edge": label, "from": from, "to": to }).to_string(),
+            )?;
         }
         edges.advance().map_err(no_room)?;
     }
@@ -335,7 +325,7 @@ fn report_left_out(
 /// Until a cluster has issued a timestamp, its single writes all have timestamp 0, and history cannot tell imports apart.
 /// Returns whether the oracle answers.
 async fn start_oracle(client: &Client) -> bool {
-    // Release 0.2 has neither the procedure nor history, and single writes need no oracle.
+    // Without it the import uses single writes, which need no oracle.
     matches!(timeout(ORACLE_WAIT, client.cypher("CALL db.timestamp()", &Map::new())).await, Ok(Ok(_)))
 }
 

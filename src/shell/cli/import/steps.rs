@@ -39,7 +39,7 @@ pub(super) struct Step {
 
 enum Action {
     Create { key: String },
-    Update { is_first: bool },
+    Update,
     Connect { label: String, target: Cid, generations: (Option<u64>, Option<u64>) },
     UpdateEdge { edge: Cid },
 }
@@ -58,7 +58,7 @@ impl Step {
         let Some(node) = known.cid().filter(|_| is_needed) else { return Ok(None) };
         let content = Content { properties: record.properties()?, marks: record.marks };
         let action = match known.in_cluster {
-            Some((in_cluster, _)) => Action::Update { is_first: known.new == Some(in_cluster) },
+            Some(_) => Action::Update,
             // A node that is called by its own CID has no key.
             None if record.name.parse() == Ok(node) => Action::Create { key: String::new() },
             None => Action::Create { key: record.name },
@@ -107,7 +107,7 @@ impl Step {
                 };
                 edge.encode_with(marks)?
             }
-            Action::Update { .. } | Action::UpdateEdge { .. } => return Ok(None),
+            Action::Update | Action::UpdateEdge { .. } => return Ok(None),
         }))
     }
 
@@ -119,12 +119,12 @@ impl Step {
         Ok(self)
     }
 
-    fn into_job(self, id: u64, Cluster { partitions, supports_marks, .. }: &Cluster) -> Job {
+    fn into_job(self, id: u64, Cluster { partitions, .. }: &Cluster) -> Job {
         let (cid, properties) = (self.node.to_string(), to_wire(self.content.properties));
-        let is_update = matches!(self.action, Action::Update { .. } | Action::UpdateEdge { .. });
+        let is_update = matches!(self.action, Action::Update | Action::UpdateEdge { .. });
         let kind = match self.action {
             Action::Create { key } => Kind::CreateNode(v1::CreateNode { properties, key }),
-            Action::Update { .. } => Kind::UpdateNode(v1::UpdateNode { cid, properties, unset: Vec::new() }),
+            Action::Update => Kind::UpdateNode(v1::UpdateNode { cid, properties, unset: Vec::new() }),
             Action::UpdateEdge { edge } => {
                 Kind::UpdateEdge(v1::UpdateEdge { cid: edge.to_string(), properties, unset: Vec::new() })
             }
@@ -138,7 +138,7 @@ impl Step {
         let partition = partition_of(&self.node.to_bytes(), *partitions);
         let job =
             Job::new(id, v1::Operation { kind: Some(kind) }, Some(partition)).marked(self.content.marks);
-        if is_update && *supports_marks { job.if_different() } else { job }
+        if is_update { job.if_different() } else { job }
     }
 
     /// The change that the write would make.
@@ -152,7 +152,7 @@ impl Step {
             Action::Create { .. } | Action::Connect { generations: (None, _) | (_, None), .. } => {
                 Ok(Change::Created)
             }
-            Action::Update { .. } | Action::UpdateEdge { .. } => {
+            Action::Update | Action::UpdateEdge { .. } => {
                 let entity = if let Action::UpdateEdge { edge } = self.action { edge } else { self.node };
                 let Some(node) = client.entity(&entity.to_string(), from.clone()).await? else {
                     return Ok(Change::Created);
@@ -195,7 +195,6 @@ impl Step {
 pub(super) struct Cluster {
     pub(super) client: Client,
     pub(super) partitions: u32,
-    pub(super) supports_marks: bool,
     pub(super) takes_batches: bool,
 }
 
@@ -266,12 +265,7 @@ impl Cluster {
                     }
                 };
             let (place, expected) = match step.action {
-                // Such a cluster would write a new version of each node when a file is imported again.
-                Action::Update { is_first: true } if !self.supports_marks => {
-                    locked(&outcomes).tally.count(Change::Unchanged);
-                    continue;
-                }
-                Action::Update { .. } | Action::UpdateEdge { .. } => (step.place, Change::Changed),
+                Action::Update | Action::UpdateEdge { .. } => (step.place, Change::Changed),
                 Action::Create { .. } | Action::Connect { .. } => (step.place, Change::Created),
             };
             locked(&outcomes).in_flight.insert(id, (place, expected));

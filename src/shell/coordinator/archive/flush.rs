@@ -36,7 +36,8 @@ pub(super) type Flush = (SealEpoch, watch::Receiver<Option<Result<(), ClusterErr
 impl Databases {
     /// Archives everything that was acknowledged before the call. Returns within `limit`, and warns about any unfinished database.
     pub async fn flush_archive(self: &Arc<Self>, limit: Duration) {
-        let Some(service) = self.archive.get().filter(|_| self.default.router.has_commit_ids()) else {
+        let Some(service) = self.archive.get().filter(|_| self.default.router.handle.shared.is_migrated())
+        else {
             return;
         };
         let mut homes = self.archived();

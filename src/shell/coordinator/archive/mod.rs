@@ -80,7 +80,9 @@ impl Databases {
         });
         let (databases, service) = (Arc::clone(self), Arc::clone(service));
         kotoba_runtime::spawn(async move {
-            unless_stopped(&databases.default, service.supervise(&databases)).await
+            if databases.default.router.handle.migrated().await {
+                unless_stopped(&databases.default, service.supervise(&databases)).await;
+            }
         });
     }
 

@@ -7,7 +7,6 @@ use std::{
 
 use futures_util::future::try_join_all;
 use kotoba_archive::{ErasureLog, Metadata, Pending, PendingErasure, Source, Tick};
-use kotoba_base::level::FeatureLevel;
 use kotoba_graph::{
     archive::Selection,
     copy::{Page, PageReply, PageRequest, Pass},
@@ -38,7 +37,6 @@ impl Source for LayoutSource {
     fn close(&self) -> Pending<'_, Tick> {
         Box::pin(async move {
             let (manager, until) = (&self.0, self.0.router.deadline());
-            manager.router.await_level(FeatureLevel::COMMIT_IDS, until).await?;
             // An empty log, unlike none, has every node record its erasures.
             if !manager.has_erasure_log() {
                 self.forget(Vec::new()).await?;
@@ -184,9 +182,7 @@ impl TransactionManager {
         entities: Vec<Identity>,
         erasing: Pending<'_, ()>,
     ) -> Result<(), ClusterError> {
-        if !self.has_erasure_log()
-            && (self.databases()?.archive.get().is_none() || !self.router.has_commit_ids())
-        {
+        if !self.has_erasure_log() && self.databases()?.archive.get().is_none() {
             return erasing.await;
         }
         let id = self.timestamps.allocate_commit_timestamp(self.router.deadline()).await?;

@@ -10,7 +10,6 @@ mod rounds;
 
 use std::{sync::Arc, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupMap, Index};
 use kotoba_graph::mvcc::CLOSED;
 use kotoba_isolation::{Locality, ReadSnapshot, projection::ProjectionSnapshot};
@@ -145,9 +144,9 @@ impl ClosingService {
             || self.await_candidate(options).await.is_some()
     }
 
-    /// A lone node is its own majority, and earlier feature levels have no change rows.
+    /// A lone node is its own majority.
     pub(super) fn has_closed_timestamps(&self) -> bool {
-        self.router.handle.shared.level() >= FeatureLevel::CHANGE_ROWS && !self.router.is_alone()
+        !self.router.is_alone()
     }
 
     async fn await_candidate(&self, options: &QueryOptions) -> Option<Candidate> {

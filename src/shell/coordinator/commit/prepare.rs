@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::limits::TRANSACTION_BYTES_MAX;
 use kotoba_graph::{guard::CommitHeader, transaction::Write};
 use kotoba_isolation::commit::{CommitError, PreparedWrites};
 use kotoba_placement::PartitionId;
@@ -86,7 +85,7 @@ impl Transaction {
             return Ok(None);
         }
         self.lock_for_commit().await?;
-        let prepared = self.core.prepare(self.manager.router.can_stage()).await?;
+        let prepared = self.core.prepare().await?;
         self.activity.reauthorize(&self.manager.users);
         self.activity.check()?;
         Ok(Some(prepared))
@@ -104,31 +103,16 @@ impl Transaction {
         }
         writes.keys().try_for_each(|partition| self.manager.router.handle.check_room(*partition))?;
         self.manager.database().check_quota(|| writes.values().flatten().all(Write::is_deletion))?;
-        let can_stage = self.manager.router.can_stage();
-        for (partition, writes) in writes.iter().filter(|_| !can_stage) {
-            let bytes: usize = writes.iter().map(Write::size).sum();
-            if bytes > TRANSACTION_BYTES_MAX {
-                let what = format!(
-                    "the transaction writes {bytes} bytes in partition {}, and {TRANSACTION_BYTES_MAX} are possible until all \
-                     members are upgraded: commit less at a time, as CALL {{ }} IN TRANSACTIONS does",
-                    partition.0
-                );
-                return Err(ClusterError::new(ErrorCode::TooLarge, what));
-            }
-        }
         let is_batch = !header.operations.is_empty();
         let plan = self.core.plan(writes, header).await?;
-        let mut committer = Committer::default();
-        if self.manager.router.has_commit_ids() {
-            let is_late = self.began.elapsed() > TIMESTAMP_AGE_MAX
-                && plan.may_use_clock(self.manager.router.is_alone());
-            let known = if is_late {
-                Box::pin(self.manager.timestamps.recent_timestamp(TIMESTAMP_AGE_MAX)).await
-            } else {
-                Timestamp::ZERO
-            };
-            committer = Committer { user, known, is_batch };
-        }
+        let is_late =
+            self.began.elapsed() > TIMESTAMP_AGE_MAX && plan.may_use_clock(self.manager.router.is_alone());
+        let known = if is_late {
+            Box::pin(self.manager.timestamps.recent_timestamp(TIMESTAMP_AGE_MAX)).await
+        } else {
+            Timestamp::ZERO
+        };
+        let committer = Committer { user, known, is_batch };
         if let Some(timestamp) = self.commit_on_single_node(&plan, &committer).await? {
             self.on_committed(timestamp);
             return Ok(());
@@ -141,7 +125,7 @@ impl Transaction {
             rules,
             committer,
         };
-        let committed = commit.run(plan, can_stage).await;
+        let committed = commit.run(plan).await;
         self.report_commit(
             &reads,
             committed.as_ref().is_err_and(|error| error.code() == ErrorCode::Conflict),

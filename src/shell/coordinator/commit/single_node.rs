@@ -21,7 +21,7 @@ impl Transaction {
         committer: &Committer,
     ) -> Result<Option<Timestamp>, ClusterError> {
         let (router, rules, primary) = (&self.manager.router, plan.rules(), plan.primary());
-        let candidate = router.is_alone().then(|| plan.single_node(router.can_stage())).flatten();
+        let candidate = router.is_alone().then(|| plan.single_node()).flatten();
         let Some((condition, entry)) =
             candidate.filter(|(condition, _)| condition.holds(*router.handle.database.append_counts()))
         else {

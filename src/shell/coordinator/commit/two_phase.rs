@@ -57,11 +57,11 @@ enum Completion<'a> {
 
 impl TwoPhaseCommit {
     /// Returns at the decision. The commit runs as its own task, because the locks of a cancelled one would block other transactions.
-    pub(crate) async fn run(self, plan: Plan<Write, Seen>, can_stage: bool) -> CommitResult {
+    pub(crate) async fn run(self, plan: Plan<Write>) -> CommitResult {
         let ((client, result), work) = (oneshot::channel(), self.manager.drain.guard());
         kotoba_runtime::spawn(async move {
             let mut client = Some(client);
-            self.drive(plan, can_stage, &mut |result| {
+            self.drive(plan, &mut |result| {
                 // The client may have stopped waiting.
                 let _ = client.take().map(|client| client.send(result));
             })
@@ -76,22 +76,16 @@ impl TwoPhaseCommit {
             .map_err(|_| ClusterError::new(ErrorCode::Internal, "a commit ended without an answer"))?
     }
 
-    async fn drive(
-        &self,
-        plan: Plan<Write, Seen>,
-        can_stage: bool,
-        answer: &mut (dyn FnMut(CommitResult) + Send),
-    ) {
+    async fn drive(&self, plan: Plan<Write>, answer: &mut (dyn FnMut(CommitResult) + Send)) {
         let (attempt, primary) = (plan.attempt, plan.primary);
         let bytes: usize = plan.writes.values().flatten().map(Write::size).sum();
         let is_long = bytes > bound!(UNRENEWED_BYTES_MAX, 300)
             || self.rules.reads().size() > bound!(UNRENEWED_ENTITIES_MAX, 4);
         // A short read set can still take many rounds to validate, if much was written since the start.
         let has_validated_more = AtomicBool::new(false);
-        let is_large = can_stage && bytes > staging().window_bytes;
-        let next_renewal = || can_stage.then(|| Instant::now() + lock_timeout() / 6);
-        let mut coordinator =
-            if can_stage { Coordinator::with_staging(plan, &staging()) } else { Coordinator::new(plan) };
+        let is_large = bytes > staging().window_bytes;
+        let next_renewal = || Some(Instant::now() + lock_timeout() / 6);
+        let mut coordinator = Coordinator::with_staging(plan, &staging());
         // The session issues no request ids far ahead of its oldest open one, so only requests that may be retried keep their turn.
         let (mut turns, mut in_flight) = (BTreeMap::new(), FuturesUnordered::<BoxFuture<'_, _>>::new());
         let (mut renewal, mut is_answered) = (next_renewal(), false);

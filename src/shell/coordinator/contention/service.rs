@@ -120,7 +120,7 @@ impl LockService {
         self.state.hot_keys()
     }
 
-    /// `None`: the request has no status, or the meta group's leader is away or of an earlier version.
+    /// `None`: the request has no status, or the meta group's leader is away.
     pub(super) async fn send(&self, request: LockRequest) -> Option<LockStatus> {
         match self.router.route(GroupId::META, 0) {
             Route::Here => self.serve(request).await,

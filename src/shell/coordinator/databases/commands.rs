@@ -44,7 +44,6 @@ impl Databases {
         tracing::info!(by = login.name(), ?command, "changing databases");
         match command {
             DatabaseCommand::Create { name, if_exists, source, as_of, options, wait } => {
-                self.require_level()?;
                 let source = match source {
                     Some(source) => Some((
                         self.open(&DatabaseRef::name(&source).with_data().map_err(failure)?, login)
@@ -79,11 +78,6 @@ impl Databases {
             DatabaseCommand::Purge { name, id, if_exists } => self.purge(&name, id, if_exists).await,
             DatabaseCommand::Roles { .. } => unreachable!("roles change with the users"),
         }
-    }
-
-    pub(super) fn require_level(&self) -> Result<(), Failure> {
-        let message = "Several databases need feature level 10: upgrade all members.";
-        self.default.router.has_commit_ids().then_some(()).ok_or_else(|| unsupported(message))
     }
 
     /// Whether a command copies a past that an erasure has made incomplete. The command itself reports any error.
@@ -212,7 +206,7 @@ impl Databases {
         options: Options,
         wait: Wait,
     ) -> Result<(), Failure> {
-        self.require_level().and(self.check_topology(options))?;
+        self.check_topology(options)?;
         let (directory, refused) = (self.directory(), |why| refusal("alter", name, why));
         let database = directory
             .get(id)

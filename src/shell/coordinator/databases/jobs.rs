@@ -22,7 +22,7 @@ use crate::{TransactionManager, random_bytes};
 
 impl Databases {
     /// Learns of every change of the directory that was acknowledged before the call.
-    pub(crate) async fn catch_up(&self) -> Result<(), ClusterError> {
+    pub async fn catch_up(&self) -> Result<(), ClusterError> {
         let router = &self.default.router;
         let reading = async {
             let index = router.barriers.confirm(GroupId::META, router.deadline).await.ok()?;
@@ -59,11 +59,6 @@ impl Databases {
                 return Ok(Ok(()));
             }
         }
-    }
-
-    /// Catches up, in a cluster that can have a directory.
-    pub async fn catch_up_if_used(&self) -> Result<(), ClusterError> {
-        if self.default.router.has_commit_ids() { Box::pin(self.catch_up()).await } else { Ok(()) }
     }
 
     /// Returns false after a refusal, which means that another node has taken the step or made it obsolete.

@@ -30,11 +30,7 @@ impl Databases {
         Box::pin(async move {
             self.catch_up().await?;
             let (name, source) = (name.to_ascii_lowercase(), CopySource::Backup { fingerprint });
-            let checked = self.require_level().and(super::commands::partition_count(
-                "create",
-                &name,
-                partitions.into(),
-            ));
+            let checked = super::commands::partition_count("create", &name, partitions.into());
             checked.map_err(|failure| to_cluster_error(failure.into()))?;
             let create = |meta: &MetaState, _: &Directory| {
                 let layout = self.place(meta, partitions, Some((source, last_index)));

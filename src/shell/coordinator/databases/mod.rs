@@ -33,7 +33,6 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join};
-use kotoba_base::level::FeatureLevel;
 use kotoba_node::{
     routing::Router,
     users::{Login, Users},
@@ -189,7 +188,6 @@ impl Databases {
             // The database or the role may be new.
             if !mutant!(UnknownNameSkipsCatchUp)
                 && let Err(error) = Box::pin(self.catch_up()).await
-                && self.default.router.handle.shared.level() >= FeatureLevel::COMMIT_IDS
             {
                 return Err(error);
             }

@@ -14,7 +14,7 @@ use kotoba_placement::database::{
     DatabaseCommand as Step, DatabaseId, DatabaseRefusal, Directory, SYSTEM_NAME,
 };
 use kotoba_query::{
-    Error, Failure, IfExists, UserCommand,
+    Failure, IfExists, UserCommand,
     databases::{DatabaseCommand, DatabaseInfo, RoleGrant, Wait},
 };
 use kotoba_rpc::{
@@ -201,10 +201,6 @@ impl Databases {
             for role in &roles {
                 grants.insert((id, role.parse().map_err(failure)?));
             }
-        }
-        if !self.default.router.has_commit_ids() {
-            let message = "Roles for one database need feature level 10: upgrade all members.".into();
-            return Err(Failure { code: Error::UNSUPPORTED_ADMINISTRATION, message });
         }
         let change = Change::Scoped { is_granted, grants, names: users };
         self.default.defer_user_change(login, &mut draft.users, change).await.map_err(failure)

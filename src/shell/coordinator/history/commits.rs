@@ -105,7 +105,6 @@ fn is_full(groups: &[CommitGroup], limit: usize) -> bool {
 impl TransactionManager {
     /// A page of the retained commits. It is empty only if the range is.
     pub async fn list_commits(self: &Arc<Self>, query: CommitQuery) -> Result<CommitPage, ClusterError> {
-        self.await_history().await?;
         let activity = self.feed_activity();
         let reader = self.begin_current(&activity, None).await?;
         let (manager, now) = (Arc::clone(&reader.manager), reader.core.timestamp());

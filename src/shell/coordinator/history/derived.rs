@@ -67,7 +67,7 @@ impl TransactionManager {
         }));
         let kept = Vec::from_iter(erasure.entities(true));
         loop {
-            databases.catch_up_if_used().await?;
+            Box::pin(databases.catch_up()).await?;
             let mut derived = databases.directory().derived(id).into_iter();
             let Some(next) =
                 derived.find(|other| !mutant!(ErasureSkipsDerivedDatabases) && visited.insert(*other))

@@ -11,7 +11,6 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use kotoba_base::level::FeatureLevel;
 use kotoba_graph::{
     Cid,
     history::HistoryEntry,
@@ -44,8 +43,6 @@ use crate::{
 
 /// Entities that one log entry erases.
 const PLACES_PER_ENTRY: usize = 128;
-/// Nodes whose edges are looked up at a time: below feature level 10 each is a request to every partition.
-const NODES_AT_ONCE: usize = 8;
 /// How often a long erasure renews its mark in the meta group.
 const RENEWAL: Duration = Duration::from_secs(20);
 /// Entities that a message names.
@@ -451,7 +448,6 @@ impl Transaction {
 
     /// Nodes of different kinds may share a key, so it must name only one.
     async fn node_with_key(&mut self, key: &str) -> Result<Option<Identity>, ClusterError> {
-        self.manager.router.await_level(FeatureLevel::COMMIT_IDS, self.manager.router.deadline()).await?;
         let found = self
             .read_to_end(self.core.everywhere(ReadOp::History(HistoryQuery::Keyed(key.to_owned()))))
             .await?;
@@ -477,17 +473,10 @@ impl Transaction {
     /// The edges of all generations of nodes, deleted or not.
     async fn stored_edges_of(&mut self, nodes: &[Found]) -> Result<Vec<Found>, ClusterError> {
         let nodes = BTreeSet::from_iter(nodes.iter().map(|node| node.identity));
-        if self.manager.router.has_commit_ids() && !nodes.is_empty() {
-            let query = HistoryQuery::EndedEdges(nodes.into_iter().map(|node| (node, u64::MAX)).collect());
-            return self.read_to_end(self.core.everywhere(ReadOp::History(query))).await;
+        if nodes.is_empty() {
+            return Ok(Vec::new());
         }
-        let mut edges = Vec::new();
-        for nodes in Vec::from_iter(nodes).chunks(NODES_AT_ONCE) {
-            let reads = nodes
-                .iter()
-                .flat_map(|node| self.core.everywhere(ReadOp::History(HistoryQuery::Edges(*node))));
-            edges.extend(self.read_to_end(reads.collect()).await?);
-        }
-        Ok(edges)
+        let query = HistoryQuery::EndedEdges(nodes.into_iter().map(|node| (node, u64::MAX)).collect());
+        self.read_to_end(self.core.everywhere(ReadOp::History(query))).await
     }
 }

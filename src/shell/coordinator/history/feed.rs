@@ -50,7 +50,6 @@ impl TransactionManager {
             if let Some(point) = from {
                 return self.locate_in_feed(point).await;
             }
-            self.await_history().await?;
             let mut reader = self.reader_at(
                 &self.internal_activity(),
                 self.timestamps.allocate_timestamp(self.router.deadline()).await?,

@@ -31,7 +31,6 @@ mod time_travel;
 
 use std::collections::BTreeMap;
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_graph::{
     Cid, RequestId,
     history::HistoryEntry,
@@ -49,10 +48,6 @@ pub(super) fn refusal(what: impl Into<String>) -> ClusterError {
 }
 
 impl TransactionManager {
-    async fn await_history(&self) -> Result<(), ClusterError> {
-        self.router.await_level(FeatureLevel::CHANGE_ROWS, self.router.deadline()).await
-    }
-
     async fn propose_history(
         &self,
         partition: PartitionId,
@@ -127,12 +122,8 @@ impl Transaction {
         Ok(found)
     }
 
-    /// For each edge, all stored [incarnations](kotoba_graph::history::lineage) of its relationship. Below feature level 10 that is
-    /// only the edge itself.
+    /// For each edge, all stored [incarnations](kotoba_graph::history::lineage) of its relationship.
     async fn incarnations(&mut self, edges: Vec<Found>) -> Result<Vec<Vec<Found>>, ClusterError> {
-        if !self.manager.router.has_commit_ids() {
-            return Ok(edges.into_iter().map(|edge| vec![edge]).collect());
-        }
         let source = |edge: &Found| edge.edge.as_ref().map_or(edge.identity, |ends| ends.source);
         let (named, mut all) = (
             Vec::from_iter(edges.iter().map(|edge| (source(edge), edge.identity))),

@@ -71,7 +71,6 @@ impl PointInTime {
         };
         Ok(match Vec::from_iter(text.splitn(3, ':'))[..] {
             ["kdb", own, _] if own != cluster => return foreign("bookmark"),
-            // The bookmarks of release 0.2 do not include their commits.
             ["kdb", _, rest] => {
                 rest.strip_prefix('c').and_then(|timestamp| timestamp.parse().ok()).map(Self::at)
             }
@@ -176,7 +175,6 @@ impl TransactionManager {
 
     /// The position of a point in time that is not in the future, and a timestamp that was issued for the call.
     pub(crate) async fn locate(&self, point: PointInTime) -> Result<(FeedPosition, Timestamp), ClusterError> {
-        self.await_history().await?;
         let now = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
         let PointInTime::Time(micros) = point else {
             let position = point.resolve(&TimeAnchors::default())?;

@@ -52,9 +52,6 @@ impl Transaction {
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, ClusterError> {
         let manager = Arc::clone(&self.manager);
-        if !matches!(procedure, GraphProcedure::Settings | GraphProcedure::Statements) {
-            manager.await_history().await?;
-        }
         let items = match procedure {
             GraphProcedure::Versions => return self.versions(identity(&arguments[0])?, after).await,
             GraphProcedure::Changes => return self.changes(arguments, after).await,

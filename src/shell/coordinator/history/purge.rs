@@ -7,7 +7,6 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use kotoba_base::level::FeatureLevel;
 use kotoba_graph::{
     history::{HistoryEntry, Purge},
     mvcc::ReadOp,
@@ -34,7 +33,7 @@ pub(crate) async fn run(weak: Weak<TransactionManager>) {
     {
         let interval = Duration::from_micros(retention.period.unwrap_or(0) / ADVANCES_PER_PERIOD);
         due = due.min(Instant::now() + interval);
-        if Instant::now() < due || manager.router.handle.shared.level() < FeatureLevel::COMMIT_IDS {
+        if Instant::now() < due {
             continue;
         }
         match unless_stopped(&manager, manager.purge(&mut purged)).await {

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::transaction::Entry;
 use kotoba_isolation::recovery;
@@ -49,9 +48,6 @@ pub(crate) async fn run(resolver: Weak<IntentResolver>, database: Arc<DatabaseSt
         database.active().await;
         sleep(SCAN_INTERVAL).await;
         let Some(resolver) = resolver.upgrade() else { return };
-        if resolver.router.handle.shared.level() < FeatureLevel::TRANSACTIONS {
-            continue;
-        }
         let mut before = std::mem::take(&mut cleanups);
         for key in resolver.leftovers() {
             let mut cleanup =
@@ -97,7 +93,7 @@ impl IntentResolver {
     /// Waits while a transaction renews its locks, and then aborts it unless it has committed.
     async fn clean_up_locks(&self, partition: PartitionId, holder: Holder) -> Result<(), ClusterError> {
         let (mut resolver, mut is_large) = (LockResolver::default(), false);
-        while self.router.can_stage() {
+        loop {
             match self.record(holder, self.router.deadline()).await? {
                 Some(Record::Committed { at, .. }) if is_large => {
                     let finish = Entry::Finish { attempt: holder.attempt, decision: Some(at) };

@@ -7,7 +7,6 @@ mod named_graphs;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use kotoba_base::level::FeatureLevel;
 use kotoba_isolation::{
     commit::CommitError,
     errors::{cluster_error, failure},
@@ -61,11 +60,6 @@ impl ProcedureHost for Transaction {
     fn change_catalog<'a>(&'a mut self, change: &'a CatalogChange) -> BoxFuture<'a, Result<bool, Failure>> {
         Box::pin(async move {
             let (manager, mut refusal) = (self.manager.home(), None);
-            manager
-                .router
-                .await_level(FeatureLevel::COMMIT_IDS, manager.router.deadline())
-                .await
-                .map_err(failure)?;
             self.activity.begin_effect()?;
             // This reads the version that is compared, or a later one, with which the change fails.
             let changing = manager.registers.change_register(Register::NamedGraphs, |_| {

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_placement::PeerIdExt as _;
 use kotoba_rpc::types::{FullCopy, resources::NoProjection};
 use tokio::time::{Instant, sleep};
@@ -88,9 +87,6 @@ impl ProjectionService {
     pub(crate) fn obstacle(&self) -> Option<NoProjection> {
         if self.budget.projection_bytes == 0 {
             return Some(NoProjection::NoMemory);
-        }
-        if self.router.handle.shared.level() < FeatureLevel::CHANGE_ROWS {
-            return Some(NoProjection::FeatureLevel);
         }
         let status = self.status.borrow();
         status.veto.or(status.is_too_large.then_some(NoProjection::TooLarge))

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupMap, Index};
 use kotoba_isolation::{
     projection::RoundAdmission,
@@ -114,8 +113,7 @@ impl ReadService {
             return Vec::new();
         };
         let handle = &self.router.handle;
-        // Below that level this node could not ask for a barrier.
-        let is_fenced = match fence.filter(|_| handle.shared.level() >= FeatureLevel::CHANGE_ROWS) {
+        let is_fenced = match fence {
             Some(index) => {
                 let groups = partitions.iter().map(|(partition, _)| partition.group()).collect();
                 handle.fence_request(|reply| FenceCommand::Accept { groups, index, reply }).await

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupMap, Index, PeerId};
 use kotoba_isolation::{
     access::scan::Part,
@@ -58,10 +57,6 @@ pub(crate) struct Outcome {
 }
 
 impl TransactionManager {
-    pub(crate) fn has_pushdown(&self) -> bool {
-        self.router.handle.shared.level() >= FeatureLevel::CATALOGUE
-    }
-
     /// Has another node apply a fragment to one page of each part.
     pub(crate) async fn apply_at(
         &self,
@@ -71,7 +66,7 @@ impl TransactionManager {
         parts: Vec<(Part, Index)>,
         fragment: &Fragment,
     ) -> Option<Outcome> {
-        if !self.has_pushdown() || !fits(fragment.parameters(), self.budget.page_bytes()) {
+        if !fits(fragment.parameters(), self.budget.page_bytes()) {
             return None;
         }
         let (count, parameters) =

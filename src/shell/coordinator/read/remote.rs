@@ -1,4 +1,4 @@
-//! Remote requests, which concern a whole node and not one partition, from feature level 4.
+//! Remote requests, which concern a whole node and not one partition.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,26 +17,24 @@ use crate::{TransactionManager, contention::LockRequest};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RemoteRequest {
-    /// The invalidations of a read cache, which earlier versions ask for. Refused.
-    Invalidations,
+    /// Unused, like `RetiredList`. They keep the numbers of the other variants.
+    RetiredInvalidations,
     /// Returns [`Applied`](super::pushdown::Applied).
     Apply(Apply),
-    /// Returns a list of [`Listing`](crate::supervision::registry::Listing). Earlier versions refuse this and the next as
-    /// unreadable.
-    List,
+    RetiredList,
     /// Returns [`Terminations`](crate::supervision::registry::Terminations).
     Terminate(Vec<u64>),
-    /// Returns an optional [`LockStatus`](kotoba_txn::LockStatus). Earlier versions refuse it too.
+    /// Returns an optional [`LockStatus`](kotoba_txn::LockStatus).
     Lock(LockRequest),
-    /// Returns the optional bytes of the control group's state, from feature level 10.
+    /// Returns the optional bytes of the control group's state.
     Control,
-    /// Like `List`, with the name of each one's database, from feature level 10.
-    ListWithDatabases,
-    /// Returns an optional page of a partition, from feature level 10.
+    /// Returns each [`Listing`](crate::supervision::registry::Listing) with the name of its database.
+    List,
+    /// Returns an optional page of a partition.
     Page(PartitionId, PageRequest),
-    /// Returns whether the node has the latest directory, from feature level 10.
+    /// Returns whether the node has the latest directory.
     Directory,
-    /// This node warms up. Earlier versions refuse it and the next.
+    /// This node warms up.
     WarmingUp(PeerId),
     /// Returns the node's statement statistics.
     Statistics,
@@ -49,16 +47,13 @@ impl TransactionManager {
         request: &[u8],
     ) -> Result<Vec<u8>, ClusterError> {
         match postcard::from_bytes(request).map_err(|_| unreadable())? {
-            RemoteRequest::Invalidations => Err(unreadable()),
+            RemoteRequest::RetiredInvalidations | RemoteRequest::RetiredList => Err(unreadable()),
             RemoteRequest::Apply(apply) => {
                 // The job is cancelled with the request: when its statement ends, or its coordinator dies.
                 let manager = Arc::clone(self);
                 self.job(Box::pin(async move { Ok(encoded(&manager.apply_here(apply).await?)) })).await?
             }
-            RemoteRequest::List => {
-                Ok(encoded(&Vec::from_iter(self.registry.list().into_iter().map(|(listing, _)| listing))))
-            }
-            RemoteRequest::ListWithDatabases => Ok(encoded(&self.registry.list())),
+            RemoteRequest::List => Ok(encoded(&self.registry.list())),
             RemoteRequest::Page(partition, request) => {
                 Ok(encoded(&self.read_own_page(partition, request).await.map_err(|error| error.what())))
             }
@@ -78,7 +73,7 @@ impl TransactionManager {
 }
 
 impl ReadService {
-    /// `None`: the node is down, or does not know the remote request.
+    /// `None`: the node is down.
     pub(crate) async fn send_remote<T: DeserializeOwned>(
         &self,
         peer: PeerId,

@@ -7,12 +7,11 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::mvcc::ReadOp;
 use kotoba_isolation::{
     constraints::{
-        catalogue::{Catalogue, Rule, needs_level_10},
+        catalogue::{Catalogue, Rule},
         change::{self, SchemaEnvironment},
         schema_history::SchemaHistory,
     },
@@ -20,7 +19,7 @@ use kotoba_isolation::{
 };
 use kotoba_node::{handle::database::DatabaseState, probe::Step};
 use kotoba_placement::{PartitionId, Register};
-use kotoba_query::{EntityKind, Error, Failure, SchemaChange, SearchIndex};
+use kotoba_query::{EntityKind, Failure, SchemaChange};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, WriteScope};
 use tokio::time::{Instant, sleep};
@@ -47,14 +46,9 @@ pub(crate) async fn resume_stalled(transactions: Weak<TransactionManager>, datab
             return;
         };
         let now = transactions.schema.catalogue().ok().filter(|catalogue| !catalogue.is_settled());
-        // Below feature level 10 the leader may be a release that does not know of retiring keys.
-        let is_responsible = |catalogue: &Catalogue| {
-            transactions.router.routing.leads(GroupId::META)
-                || !catalogue.retiring.is_empty() && !transactions.router.has_commit_ids()
-        };
         let is_violated = &transactions.schema.is_violated;
         match &now {
-            Some(catalogue) if now == before && is_responsible(catalogue) => {
+            Some(catalogue) if now == before && transactions.router.routing.leads(GroupId::META) => {
                 let began = Instant::now();
                 if began >= next_scan && Box::pin(transactions.resume_change(catalogue)).await {
                     next_scan = Instant::now() + began.elapsed() * RESCAN_FACTOR;
@@ -148,47 +142,25 @@ impl TransactionManager {
         })
     }
 
-    /// Refuses a search index that some member could not read.
-    pub(crate) fn check_search_index(&self, index: &SearchIndex) -> Result<(), Failure> {
-        self.require_change_rows(&format!("{} indexes", index.kind.name()))?;
-        if needs_level_10(index) && self.router.handle.shared.level() < FeatureLevel::COMMIT_IDS {
-            let message = "The analyzer cjk needs feature level 10: upgrade all members".into();
-            return Err(Failure { code: Error::SEMANTIC, message });
-        }
-        Ok(())
-    }
-
-    pub(crate) fn require_change_rows(&self, subject: &str) -> Result<(), Failure> {
-        if self.router.handle.shared.level() >= FeatureLevel::CHANGE_ROWS {
-            return Ok(());
-        }
-        Err(Failure {
-            code: Error::SEMANTIC,
-            message: format!("{subject} need feature level 9: upgrade all members"),
-        })
-    }
-
     /// Like [`Self::change_catalogue`], after the [`SchemaHistory`] has recorded what is about to change.
     pub(super) async fn record_and_change(
         &self,
         mut change: impl FnMut(&mut Catalogue) + Send,
     ) -> Result<Catalogue, ClusterError> {
-        if self.router.has_commit_ids() {
-            let recording = self.registers.change_register(Register::SchemaHistory, |bytes| {
-                let (current, mut history) = (self.schema.catalogue()?, SchemaHistory::decode(bytes)?);
-                let mut next = current.clone();
-                change(&mut next);
-                history.record(&current, &next, self.router.known(), self.retention()?.horizon());
-                Ok((next != current).then(|| history.encode()))
-            });
-            // The schema is still unchanged, so the outcome is not in doubt.
-            recording.await.map_err(|error| match error.code() {
-                ErrorCode::UnknownOutcome => {
-                    ClusterError::new(ErrorCode::Unavailable, "the meta group does not respond")
-                }
-                _ => error,
-            })?;
-        }
+        let recording = self.registers.change_register(Register::SchemaHistory, |bytes| {
+            let (current, mut history) = (self.schema.catalogue()?, SchemaHistory::decode(bytes)?);
+            let mut next = current.clone();
+            change(&mut next);
+            history.record(&current, &next, self.router.known(), self.retention()?.horizon());
+            Ok((next != current).then(|| history.encode()))
+        });
+        // The schema is still unchanged, so the outcome is not in doubt.
+        recording.await.map_err(|error| match error.code() {
+            ErrorCode::UnknownOutcome => {
+                ClusterError::new(ErrorCode::Unavailable, "the meta group does not respond")
+            }
+            _ => error,
+        })?;
         self.change_catalogue(change).await
     }
 

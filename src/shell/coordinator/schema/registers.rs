@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use kotoba_base::{level::FeatureLevel, limits::OPERATION_BYTES_MAX};
+use kotoba_base::limits::OPERATION_BYTES_MAX;
 use kotoba_consensus::raft::GroupId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::routing::{Route, Router};
@@ -35,11 +35,10 @@ impl RegisterClient {
     /// The registers with every change that was acknowledged before the call.
     ///
     /// # Errors
-    /// If the meta group has no leader, or the cluster no registers yet.
+    /// If the meta group has no leader.
     pub(crate) fn latest_registers(&self) -> BoxFuture<'_, Result<Arc<Registers>, ClusterError>> {
         Box::pin(async move {
             let until = self.router.deadline();
-            self.router.await_level(FeatureLevel::CATALOGUE, until).await?;
             self.timestamps.allocate_timestamp(until).await?;
             Ok(self.router.handle.database.registers())
         })

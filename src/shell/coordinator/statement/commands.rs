@@ -70,9 +70,6 @@ impl Transaction {
         kind: EntityKind,
         change: SchemaChange,
     ) -> Result<bool, Failure> {
-        if kind == EntityKind::Relationship {
-            self.manager.require_change_rows("Indexes and constraints on relationships")?;
-        }
         let catalogue = self.manager.schema.catalogue().map_err(failure)?;
         let draft = self.begin_schema_command()?;
         match change {
@@ -88,7 +85,6 @@ impl Transaction {
         index: SearchIndex,
         if_missing: bool,
     ) -> Result<bool, Failure> {
-        self.manager.check_search_index(&index)?;
         let catalogue = self.manager.schema.catalogue().map_err(failure)?;
         let is_new = self.begin_schema_command()?.create(catalogue, Definition::Search(index), if_missing)?;
         if is_new {

@@ -185,12 +185,10 @@ impl GraphReads for Transaction {
         match self.core.snapshot().locality() {
             Locality::SharedSnapshot => false,
             Locality::Closed => !manager.router.partitions().all(|partition| manager.router.holds(partition)),
-            Locality::Distributed => {
-                manager.has_pushdown()
-                    && manager.router.partitions().any(|partition| {
-                        manager.router.leader_of(partition, 0) != Some(manager.router.peer())
-                    })
-            }
+            Locality::Distributed => manager
+                .router
+                .partitions()
+                .any(|partition| manager.router.leader_of(partition, 0) != Some(manager.router.peer())),
         }
     }
 

@@ -202,18 +202,8 @@ impl TransactionManager {
         let asking = self.members().into_iter().map(|(peer, node)| async move {
             let listings = match peer == self.router.peer() {
                 true => self.registry.list(),
-                false if self.router.has_commit_ids() => self
-                    .reads
-                    .send_remote(peer, &RemoteRequest::ListWithDatabases, PEER_TIMEOUT)
-                    .await
-                    .unwrap_or_default(),
                 false => {
-                    let listings: Vec<Listing> = self
-                        .reads
-                        .send_remote(peer, &RemoteRequest::List, PEER_TIMEOUT)
-                        .await
-                        .unwrap_or_default();
-                    listings.into_iter().map(|listing| (listing, None)).collect()
+                    self.reads.send_remote(peer, &RemoteRequest::List, PEER_TIMEOUT).await.unwrap_or_default()
                 }
             };
             listings

@@ -130,13 +130,9 @@ impl TimestampClient {
         self.allocate_for(Requester::Reader, until).await
     }
 
-    /// Like [`Self::allocate_timestamp`]. From feature level 10 no other commit gets the same one.
+    /// Like [`Self::allocate_timestamp`], and no other commit gets the same one.
     pub(crate) async fn allocate_commit_timestamp(&self, until: Instant) -> Result<Timestamp, ClusterError> {
-        self.allocate_for(
-            if self.router.has_commit_ids() { Requester::Committer } else { Requester::Reader },
-            until,
-        )
-        .await
+        self.allocate_for(Requester::Committer, until).await
     }
 
     /// An issued timestamp of at most this age, unless the oracle takes long.
@@ -214,14 +210,8 @@ impl TimestampClient {
 
     async fn allocate_at(&self, peer: PeerId, requester: Requester) -> Result<Timestamp, ClusterError> {
         let registers_version = self.router.handle.database.registers().version();
-        let call = match self.router.has_commit_ids() {
-            true => Call::VoterTimestamp {
-                requester,
-                registers_version,
-                report: self.router.handle.fence_request(FenceCommand::Term).await,
-            },
-            false => Call::Timestamp { is_for_leader: requester == Requester::Leader, registers_version },
-        };
+        let report = self.router.handle.fence_request(FenceCommand::Term).await;
+        let call = Call::Timestamp { requester, registers_version, report };
         match calls::send(&self.router, peer, || call, self.router.deadline).await? {
             Some(Reply::Timestamp(Grant { window, registers, hot_keys })) => {
                 self.learn(Some(window), &registers, hot_keys).map(|()| window.through)

@@ -1,4 +1,4 @@
-//! How nodes exchange a [`LeaderWindow`]: in the metadata of their calls, which earlier versions neither send nor read.
+//! How nodes exchange a [`LeaderWindow`]: in the metadata of their calls.
 
 use std::sync::{Mutex, MutexGuard};
 

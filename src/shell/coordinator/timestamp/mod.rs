@@ -10,6 +10,5 @@
 
 pub(crate) mod client;
 pub(crate) mod leader_window;
-pub(crate) mod learner;
 pub(crate) mod oracle;
 mod quorum;

@@ -2,7 +2,6 @@
 
 use std::{sync::Weak, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Term};
 use kotoba_node::{
     handle::{AppliedOutcome, NodeHandle},
@@ -57,7 +56,7 @@ async fn answer(
     began: Instant,
 ) -> Option<()> {
     let handle = &router.handle;
-    let hint = handle.hint(GroupId::META)?;
+    let hint = handle.hint(GroupId::META).filter(|_| handle.shared.is_migrated())?;
     let leading = || hint.leads().then(|| hint.term());
     let term = leading()?;
     if oracle.as_ref().is_none_or(|(of, _)| *of != term) {
@@ -83,14 +82,11 @@ async fn answer(
     };
     oracle.on_applied(index, reserved()?);
     oracle.on_confirmed();
-    if handle.shared.level() >= FeatureLevel::COMMIT_IDS {
-        oracle.use_strides();
-    }
+    oracle.use_strides();
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     let (monotonic_micros, unix_micros) = (micros(began.elapsed()), micros(clock::time_of_day()));
-    let anchor = (handle.shared.level() >= FeatureLevel::CHANGE_ROWS)
-        .then(|| oracle.on_time(ClockReading { monotonic_micros, unix_micros }))
-        .flatten()
+    let anchor = oracle
+        .on_time(ClockReading { monotonic_micros, unix_micros })
         .map(|Timestamp(timestamp)| LevelCommand::Anchor(TimeAnchor { timestamp, unix_micros }));
     let mut reservation = oracle.reservation().or(oracle.shortfall());
     if let Some(Timestamp(up_to)) = reservation.take_if(|_| oracle.shortfall().is_none()) {
@@ -105,7 +101,7 @@ async fn answer(
         oracle.on_applied(log(handle, &command).await?, reserved()?);
     }
     let may_lead = |waiter: &Waiter| waiter.requester == Requester::Leader;
-    if handle.shared.level() >= FeatureLevel::CHANGE_ROWS && oracle.needs_barrier(may_lead) {
+    if oracle.needs_barrier(may_lead) {
         log_barrier(handle).await?;
     }
     while oracle.has_confirmed() {

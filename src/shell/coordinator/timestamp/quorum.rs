@@ -36,8 +36,7 @@ impl QuorumCheck {
         requests: &[Option<TermReport>],
     ) -> Option<Index> {
         let (handle, began, failures) = (&router.handle, Instant::now(), self.failures);
-        if router.has_commit_ids()
-            && self.round_due > Some(began)
+        if self.round_due > Some(began)
             && let Some(commit) = self.confirm_by_terms(router, requests).await
         {
             if handle.hint(GroupId::META)?.applied() < commit {

@@ -10,7 +10,7 @@
 //! one source, and no two nodes can start with different states. Each partition continues at its saved log position, so the backup's
 //! positions and sessions stay valid. For another partition count, the backup is first rewritten (`repartition`).
 
-mod constraints;
+mod activation;
 #[cfg(not(madsim))]
 mod ingest;
 #[cfg(not(madsim))]

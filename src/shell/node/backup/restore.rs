@@ -26,8 +26,8 @@ use kotoba_store::graph_store::TablesStore;
 use kotoba_txn::Timestamp;
 
 use super::{
-    IMPORTED, MANIFEST, Manifest, SavedPartition, erasure_notice, failed, file_name,
-    manifest::renew_constraints, read_anchors, survey, unusable,
+    MANIFEST, Manifest, SavedPartition, erasure_notice, failed, file_name, manifest::renew_constraints,
+    read_anchors, survey, unusable,
 };
 #[cfg(not(madsim))]
 use super::{Repartitioning, Unfinished, repartition::Rewritten, unwritable};
@@ -57,8 +57,6 @@ pub struct FirstNode<'a> {
 /// What a new cluster takes over from the saved one, beside its partitions and registers.
 struct Inheritance {
     anchors: TimeAnchors,
-    /// The lowest feature level of the new cluster.
-    level: FeatureLevel,
     /// The saved cluster's id, and the backup's timestamp.
     ancestor: String,
     timestamp: u64,
@@ -103,22 +101,13 @@ impl<'a> Backup<'a> {
         if manifest.partitions.is_empty() {
             return Err(unusable(&dir.join(MANIFEST), &"it names no partition"));
         }
-        let mut level = if registers.version() > 0 { FeatureLevel::CATALOGUE } else { FeatureLevel::FIRST };
-        if !registers.get(Register::Retention).is_empty() {
-            level = FeatureLevel::CHANGE_ROWS;
-        }
-        if registers.need_level_10() {
-            level = FeatureLevel::COMMIT_IDS;
-        }
+        let mut level = FeatureLevel::FIRST;
         let (mut cuts, mut positions) = (Vec::new(), Vec::new());
         for (partition, saved) in (0..).map(PartitionId).zip(&manifest.partitions) {
             let path = dir.join(file_name(partition));
             let (found, position, cut) = survey(&path, partition, manifest.number.map(Timestamp))
                 .map_err(|error| failed(&path, error))?;
-            // Programs of lower levels cannot read a partition whose history is truncated.
-            level = level
-                .max(found.level)
-                .max(cut.horizon.as_ref().map_or(FeatureLevel::FIRST, |_| FeatureLevel::CHANGE_ROWS));
+            level = level.max(found.level);
             if found != (SavedPartition { level: found.level, ..saved.clone() }) {
                 return Err(unusable(&dir.join(&saved.file), &"it is not the file that was saved"));
             }
@@ -145,7 +134,7 @@ impl<'a> Backup<'a> {
         node: FirstNode<'_>,
         repartitioning: Option<Repartitioning>,
     ) -> Result<Option<HistoryDigest>, ClusterError> {
-        let inheritance = &self.inheritance(node)?;
+        let inheritance = &self.inheritance()?;
         let unfinished = Unfinished::begin(node.data_dir)?;
         let node = FirstNode { data_dir: unfinished.path(), ..node };
         let history = match repartitioning {
@@ -182,19 +171,14 @@ impl<'a> Backup<'a> {
         node: FirstNode<'_>,
         open_store: impl FnOnce() -> Result<S, ClusterError>,
     ) -> Result<(), ClusterError> {
-        self.found(node, &self.inheritance(node)?, open_store, |_| false)?;
+        self.found(node, &self.inheritance()?, open_store, |_| false)?;
         first_state::mark(node.data_dir)
     }
 
-    fn inheritance(&self, node: FirstNode<'_>) -> Result<Inheritance, ClusterError> {
+    fn inheritance(&self) -> Result<Inheritance, ClusterError> {
         let anchors = read_anchors(self.dir)?;
-        // Any other backup is of release 0.2 or earlier. Its cluster begins at its level, and so keeps its defaults.
-        let is_recent = self.level >= FeatureLevel::CHANGE_ROWS
-            || !anchors.is_empty()
-            || self.manifest.cluster_id == IMPORTED;
-        let level = if is_recent { node.max_feature_level } else { FeatureLevel::FIRST };
         let (ancestor, timestamp) = (self.manifest.cluster_id.clone(), self.manifest.number.unwrap_or(0));
-        Ok(Inheritance { anchors, level, ancestor, timestamp })
+        Ok(Inheritance { anchors, ancestor, timestamp })
     }
 
     #[cfg(not(madsim))]
@@ -220,12 +204,11 @@ impl<'a> Backup<'a> {
         is_in_store: impl Fn(PartitionId) -> bool,
     ) -> Result<S, ClusterError> {
         let FirstNode { id, address, data_dir, replication_factor, tuning, .. } = node;
-        let (level, mut registers) = (self.level.max(inheritance.level), self.registers.clone());
-        if level >= FeatureLevel::COMMIT_IDS {
-            let mut settings = ClusterSettings::decode(registers.get(Register::Settings));
-            settings.add_ancestor(split_id(&inheritance.ancestor).0);
-            registers.set(Register::Settings, settings.encode());
-        }
+        let level = self.level.max(node.max_feature_level).max(FeatureLevel::OLDEST_SERVED);
+        let mut registers = self.registers.clone();
+        let mut settings = ClusterSettings::decode(registers.get(Register::Settings));
+        settings.add_ancestor(split_id(&inheritance.ancestor).0);
+        registers.set(Register::Settings, settings.encode());
         let mut identity = Identity::open(data_dir, id)?;
         let incarnation = identity.incarnation();
         let member = GenesisMember { node_id: id.clone(), address: address.to_owned(), incarnation };
@@ -233,6 +216,7 @@ impl<'a> Backup<'a> {
             members: vec![member],
             partition_count: self.partition_count(),
             replication_factor: replication_factor.unwrap_or(self.manifest.replication_factor),
+            level: Genesis::level_for(level),
         })?;
         Identity::mark(data_dir, level)?;
         let store = open_store()?;
@@ -249,7 +233,13 @@ impl<'a> Backup<'a> {
                 self.import(store, partition)?;
                 (self.progress)();
             }
-            super::constraints::define(store, partition, self.positions[partition.0 as usize], &catalogue)
+            super::activation::activate(
+                store,
+                partition,
+                self.positions[partition.0 as usize],
+                level,
+                &catalogue,
+            )
         })?;
         writer.close()?;
         Ok(store)

@@ -173,7 +173,7 @@ fn try_restore(
 #[test]
 fn every_reader_sees_the_same_in_another_number_of_partitions() {
     for (from, to, cut) in [(4, 1, None), (1, 4, None), (6, 4, Some(33)), (4, 7, Some(41))] {
-        let (mut old, executed) = Graph::with_history(from, FeatureLevel::RELEASE_0_2);
+        let (mut old, executed) = Graph::with_history(from, FeatureLevel::NEW_NODES);
         let mut entities: BTreeMap<Cid, Cid> = executed.iter().map(|it| (it.2.unwrap().cid, it.0)).collect();
         // Two get timestamps of their own. The last one raises the clock at its own log index.
         for (name, at) in [("early", 15), ("late", 45), ("latest", 75)] {
@@ -215,7 +215,7 @@ fn a_backup_taken_during_the_first_upgrade_is_restored_and_repartitioned() {
 #[test]
 fn a_repeated_request_gets_its_outcome_in_any_number_of_partitions() {
     for (from, to) in [(4, 1), (1, 4), (6, 4), (2, 8), (4, 7)] {
-        let (old, executed) = Graph::with_history(from, FeatureLevel::RELEASE_0_2);
+        let (old, executed) = Graph::with_history(from, FeatureLevel::NEW_NODES);
         let (mut new, _dir) = try_restore(old.save(None).path(), keeping_sessions(to)).unwrap();
         for (node, entry, outcome) in executed {
             assert_eq!(new.outcome(node, &entry), outcome, "{from} to {to}");
@@ -225,7 +225,7 @@ fn a_repeated_request_gets_its_outcome_in_any_number_of_partitions() {
 
 #[test]
 fn ids_that_are_ambiguous_or_beyond_the_window_expire() {
-    let mut old = Graph::new(2, FeatureLevel::RELEASE_0_2);
+    let mut old = Graph::new(2, FeatureLevel::NEW_NODES);
     let names = [0, 1].map(|partition| {
         (0..)
             .map(|number| format!("{number}"))
@@ -264,7 +264,7 @@ fn ids_that_are_ambiguous_or_beyond_the_window_expire() {
 
 #[test]
 fn intents_are_cut_or_refused() {
-    let (mut old, _) = Graph::with_history(2, FeatureLevel::RELEASE_0_2);
+    let (mut old, _) = Graph::with_history(2, FeatureLevel::NEW_NODES);
     let node = old.transact("undecided", None);
     let refusal = try_restore(old.save(None).path(), keeping_sessions(1)).err().expect("it is refused");
     assert!(refusal.what().contains("unresolved transactions"), "{refusal}");
@@ -274,7 +274,7 @@ fn intents_are_cut_or_refused() {
 
 #[test]
 fn ingested_tables_have_the_rows_of_an_import() {
-    let (mut old, _) = Graph::with_history(3, FeatureLevel::RELEASE_0_2);
+    let (mut old, _) = Graph::with_history(3, FeatureLevel::NEW_NODES);
     old.transact("decided", Some(Timestamp(15)));
     for cut in [None, Some(32)] {
         let (dir, imported) = (old.save(cut), MemoryStore::new());
@@ -290,7 +290,7 @@ fn ingested_tables_have_the_rows_of_an_import() {
 /// A backup of one partition with a node of this block, whatever it is.
 fn backup_of_block(identity: Cid, block: &[u8], index: Index) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let shape = Shape { partitions: 1, position: first_state::GENESIS, level: FeatureLevel::RELEASE_0_2 };
+    let shape = Shape { partitions: 1, position: first_state::GENESIS, level: FeatureLevel::NEW_NODES };
     let mut writer = BackupWriter::new(dir.path(), shape);
     writer.add(&Item::node(shape.group_of(identity), identity, block, index, None)).unwrap();
     Manifest::new("made".into(), 1, writer.finish(&|| ()).unwrap().partitions).write(dir.path()).unwrap();
@@ -317,7 +317,7 @@ fn a_written_snapshot_has_the_bytes_of_an_export_and_bad_blocks_are_refused() {
 
 #[test]
 fn verification_notices_another_history() {
-    let (old, _) = Graph::with_history(2, FeatureLevel::RELEASE_0_2);
+    let (old, _) = Graph::with_history(2, FeatureLevel::NEW_NODES);
     let (dir, scratch) = (old.save(None), tempfile::tempdir().unwrap());
     let (manifest, wanted) = (Manifest::read(dir.path()).unwrap(), keeping_sessions(3));
     let backup = Backup::check(dir.path(), &manifest, &|| ()).unwrap();

@@ -5,7 +5,7 @@ use std::{
     fmt,
 };
 
-use kotoba_base::InsertAll as _;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_placement::{ClusterId, GenesisMember, Incarnation, NodeId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
@@ -27,6 +27,8 @@ pub struct Plan {
     pub(crate) partition_count: u32,
     /// The replication factor of a new cluster.
     pub(crate) replication_factor: u32,
+    /// The highest feature level that the node offers.
+    pub level: FeatureLevel,
     /// The node joins as a tie-breaker, and founds no cluster.
     pub is_tie_breaker: bool,
     /// The port is not ephemeral, so a cluster may know this address.
@@ -53,6 +55,7 @@ impl Plan {
             expected: BTreeMap::new(),
             partition_count,
             replication_factor,
+            level: FeatureLevel::CURRENT,
             is_tie_breaker: false,
             has_fixed_port: true,
             founding_refusal: None,
@@ -103,6 +106,7 @@ pub(crate) struct LocalNode {
 
 /// The result of a handshake with an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a round has one for each node")]
 pub(crate) enum Answer {
     Hello(PeerHello),
     /// The response is not a valid hello.
@@ -210,7 +214,8 @@ pub(crate) fn decide(own: &LocalNode, plan: &Plan, answers: &BTreeMap<String, An
             Err(reason) => reasons.push(reason),
         }
     }
-    if reasons.is_empty() { found(plan, members) } else { Decision::Wait(reasons) }
+    let level = Genesis::level_for(hellos().map(|hello| hello.level).fold(plan.level, Ord::min));
+    if reasons.is_empty() { found(plan, members, level) } else { Decision::Wait(reasons) }
 }
 
 /// Adopts an existing cluster if this directory is one of its first members, and otherwise joins it.
@@ -277,12 +282,13 @@ fn accept(
     Ok(GenesisMember { node_id: node.clone(), address: address.to_owned(), incarnation: hello.incarnation })
 }
 
-fn found(plan: &Plan, mut members: Vec<GenesisMember>) -> Decision {
+fn found(plan: &Plan, mut members: Vec<GenesisMember>, level: FeatureLevel) -> Decision {
     members.sort_unstable();
     let genesis = Genesis {
         members,
         partition_count: plan.partition_count,
         replication_factor: plan.replication_factor,
+        level,
     };
     match genesis.state() {
         Ok(_) => Decision::Found(genesis),

@@ -1,7 +1,7 @@
 //! Cluster bootstrap: how a node founds, joins or resumes its cluster.
 //!
 //! Bootstrap has no leader: each founder collects the same facts and computes the same initial state from them (`decide`). The facts are
-//! the id, address and data directory of every listed node. A node founds a cluster only when **every** one of them has responded that it
+//! the id, address, data directory and feature level of every listed node. A node founds a cluster only when **every** one of them has responded that it
 //! is in none, and has the same addresses, partition count and replication factor.
 //!
 //! # Why two clusters never serve
@@ -11,7 +11,7 @@
 //! 2. *A directory enters only one cluster.* The cluster is durable before [`run`] returns, and no group starts before that. A directory
 //!    with a cluster never decides again.
 //! 3. *Majorities intersect.* All founders use the same set of addresses, so two different initial states (possible only if a directory was
-//!    wiped between two hellos) have the same number of nodes at the same addresses. Their majorities share an address, whose node is, by
+//!    wiped, or a level changed, between two hellos) have the same number of nodes at the same addresses. Their majorities share an address, whose node is, by
 //!    2, in only one of them. So at most one of the two can ever elect a leader. The nodes of the other report that and wait.
 //! 4. *A wiped node neither votes nor counts.* Its incarnation is not among the cluster's first members, so it asks the meta group's leader
 //!    to join, like any new node, and becomes a new peer with new replicas. Without a majority of the others it cannot join, which is
@@ -41,7 +41,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::{InsertAll as _, level::FeatureLevel, limits::GRPC_MESSAGE_BYTES_MAX};
+use kotoba_base::{InsertAll as _, limits::GRPC_MESSAGE_BYTES_MAX};
 use kotoba_db_cluster_proto::v1::{
     self, cluster_service_client::ClusterServiceClient, peer_service_client::PeerServiceClient,
 };
@@ -366,10 +366,6 @@ async fn ask_member(
     let mut request =
         join_request(&own.node_id, &plan.address, (cluster_id, member.challenge), own.incarnation, hello);
     if plan.is_tie_breaker {
-        // An older program would let it in as an ordinary node.
-        if member.level < FeatureLevel::TIE_BREAKERS {
-            return Err(refused(ErrorCode::Unavailable, "nobody answers there who can do feature level 5"));
-        }
         request.set_role(TIE_BREAKER);
     }
     let mut client = ClusterServiceClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX);

@@ -187,7 +187,7 @@ fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), Stor
     } else if group != GroupId::META {
         held.control = machine::stored_control(store, group)?;
     }
-    if graph::has_legacy_layout(store, group)? {
+    if graph::migrate::has_legacy_layout(store, group)? {
         // The state is unreadable, and would look empty.
         return Err(StoreError::Damaged("its state of release 0.1 cannot be brought into today's order"));
     }

@@ -4,7 +4,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Input, PeerId, ReplicaId, RoleKind, TransferOutcome};
 use kotoba_placement::{ReplicaPlace, balance::preferred_leaders, database::LayoutId};
 use tokio::time::Instant;
@@ -28,7 +27,7 @@ pub(super) struct Leaderships {
     pause: Option<Instant>,
     preferred: BTreeMap<GroupId, PeerId>,
     /// The map's epoch, the feature level and the nodes with an election delay, from which `preferred` was computed.
-    basis: (u64, FeatureLevel, Vec<PeerId>),
+    basis: (u64, Vec<PeerId>),
 }
 
 impl Leaderships {
@@ -104,14 +103,10 @@ impl<V: Send + 'static> Driver<V> {
     fn update_preferred_leaders(&mut self) {
         let delayed =
             self.meta.active().map(|(peer, _)| peer).filter(|peer| self.has_election_delay(*peer)).collect();
-        let basis: (_, _, Vec<_>) = (self.meta.map.epoch, self.shared.level(), delayed);
+        let basis: (_, Vec<_>) = (self.meta.map.epoch, delayed);
         if self.leaderships.basis != basis {
-            self.leaderships.preferred = preferred_leaders(
-                &self.meta.map,
-                &self.shared.directory(),
-                |peer| !basis.2.contains(&peer),
-                basis.1,
-            );
+            self.leaderships.preferred =
+                preferred_leaders(&self.meta.map, &self.shared.directory(), |peer| !basis.1.contains(&peer));
             self.leaderships.basis = basis;
         }
     }

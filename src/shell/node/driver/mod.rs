@@ -309,8 +309,7 @@ impl<V: Send + 'static> Driver<V> {
     /// At a cluster's first start each group's preferred leader campaigns at once, which spreads the leaders and avoids an election
     /// timeout.
     fn first_campaigns(&mut self) {
-        let leaders =
-            preferred_leaders(&self.meta.map, &self.shared.directory(), |_| true, FeatureLevel::CURRENT);
+        let leaders = preferred_leaders(&self.meta.map, &self.shared.directory(), |_| true);
         let first: Vec<GroupId> = leaders
             .into_iter()
             .filter_map(|(group, leader)| (leader == self.shared.peer).then_some(group))

@@ -284,10 +284,23 @@ impl NodeHandle {
         self.spawn_for(Lifetime::Service, Box::pin(task));
     }
 
-    /// Also cancels the task when the node stops, which that of an idle database would not notice.
+    /// Waits until the cluster is [migrated](Shared::is_migrated). Returns false if the node stops first.
+    pub async fn migrated(&self) -> bool {
+        tokio::select! {
+            biased;
+            () = self.shared.migrated() => true,
+            () = self.commands.closed() => false,
+        }
+    }
+
+    /// The task begins once the cluster is migrated. It is also cancelled when the node stops, which that of an idle database would not notice.
     pub fn spawn_for(&self, lifetime: Lifetime, task: BoxFuture<'static, ()>) {
-        let Self { commands, database, layout, .. } = self.clone();
+        let handle = self.clone();
         kotoba_runtime::spawn(async move {
+            if !handle.migrated().await {
+                return;
+            }
+            let Self { commands, database, layout, .. } = handle;
             let running = async {
                 layout.until(|stage| stage != Stage::Loading || lifetime != Lifetime::Service).await;
                 if lifetime != Lifetime::Service || !layout.is_replaced() {

@@ -19,7 +19,7 @@ use kotoba_placement::{
 use kotoba_rpc::types::ClusterEvent;
 use kotoba_runtime::RwLockExt as _;
 use kotoba_storage::wal::WalMetrics;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Notify, broadcast, watch};
 
 use super::{
     GroupHint,
@@ -42,6 +42,8 @@ pub struct Shared {
     pub default_database: Arc<DatabaseState>,
     /// The highest known feature level of the cluster. It only rises.
     pub(crate) level: AtomicU32,
+    /// Notified when the level rises.
+    raised: Notify,
     /// The hints of local replicas, by global group id.
     pub hints: RwLock<GroupMap<Arc<GroupHint>>>,
     pub log: Arc<WalMetrics>,
@@ -76,6 +78,7 @@ impl Shared {
             layouts: RwLock::new([(genesis.id, genesis)].into()),
             default_database,
             level: 0.into(),
+            raised: Notify::new(),
             hints: RwLock::default(),
             log,
             metrics,
@@ -95,6 +98,22 @@ impl Shared {
     /// The cluster's feature level.
     pub fn level(&self) -> FeatureLevel {
         FeatureLevel::common(self.level.load(Ordering::Acquire))
+    }
+
+    /// Whether the cluster has a feature level that this program serves. Until then it only replicates and changes its members.
+    pub fn is_migrated(&self) -> bool {
+        self.level() >= FeatureLevel::OLDEST_SERVED
+    }
+
+    /// Returns once [`Self::is_migrated`] holds.
+    pub async fn migrated(&self) {
+        loop {
+            let raised = self.raised.notified();
+            if self.is_migrated() {
+                return;
+            }
+            raised.await;
+        }
     }
 
     /// The members, and the groups of all databases.
@@ -124,13 +143,16 @@ impl Shared {
 
     /// Plans the next replica moves, given the absent members.
     pub fn plan<'a>(&self, meta: &'a MetaState, absent: &BTreeSet<PeerId>) -> Plan<'a> {
-        Plan::with_directory(meta, absent, self.level(), &self.directory())
+        Plan::with_directory(meta, absent, &self.directory())
     }
 
     /// Caches and returns the meta group's state, unless a newer one is known.
     pub fn learn_meta(&self, meta: MetaGroup) -> Option<Arc<MetaState>> {
-        self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
+        // The registers come first: a node that begins to serve must know the users and the settings.
         self.default_database.learn_control(meta.control());
+        if self.level.fetch_max(meta.level().number(), Ordering::AcqRel) < meta.level().number() {
+            self.raised.notify_waiters();
+        }
         let (absent, directory, meta) = (meta.absent().clone(), meta.directory(), meta.into_state());
         let mut known = self.meta.write_locked();
         if meta.map.epoch < known.map.epoch {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
-use kotoba_base::{InsertAll as _, level::FeatureLevel};
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_placement::{
@@ -92,8 +92,7 @@ impl Peers {
     /// `None` once the streams are closed.
     fn links(&self) -> Option<BTreeMap<PeerId, Link>> {
         let members = self.0.members.read_locked();
-        let up = if members.level >= FeatureLevel::CATALOGUE { Link::Up } else { Link::UpWithoutGossip };
-        let link = |member: &Member| if member.queue.is_connected() { up } else { Link::Down };
+        let link = |member: &Member| if member.queue.is_connected() { Link::Up } else { Link::Down };
         (!members.closed)
             .then(|| members.by_peer.iter().map(|(&peer, member)| (peer, link(member))).insert_all())
     }

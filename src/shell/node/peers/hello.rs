@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::level::{FeatureLevel, UnknownLevel};
 use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_placement::{ClusterId, GenesisMember, Incarnation, MemberStatus, NodeId};
@@ -128,6 +128,7 @@ fn set_membership(hello: &mut v1::Hello, identity: &Identity) {
     hello.peer = membership.peer.0;
     hello.partition_count = genesis.partition_count;
     hello.replication_factor = genesis.replication_factor;
+    hello.founding_level = genesis.level.number();
     hello.genesis = genesis.members.iter().map(member_to_wire).collect();
 }
 
@@ -180,6 +181,12 @@ pub(crate) enum HelloError {
     /// The other node speaks another version.
     #[error("it speaks protocol version {theirs}, this node {PROTOCOL_VERSION}")]
     Version { theirs: u32 },
+    /// The other node runs a release from before the previous one.
+    #[error("it runs a release before 0.2.1: stop all nodes, and upgrade them together")]
+    Outdated,
+    /// Its cluster was founded by a later release.
+    #[error("its cluster is too new: {0}")]
+    Level(UnknownLevel),
     /// A part is missing or malformed.
     #[error("its introduction is not well formed: {0}")]
     Malformed(&'static str),
@@ -188,7 +195,7 @@ pub(crate) enum HelloError {
 impl HelloError {
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
-            Self::Version { .. } => ErrorCode::ProtocolVersion,
+            Self::Version { .. } | Self::Outdated | Self::Level(_) => ErrorCode::ProtocolVersion,
             Self::Malformed(_) => ErrorCode::Network,
         }
     }
@@ -205,9 +212,7 @@ impl PeerHello {
     /// # Errors
     /// If the hello is invalid.
     pub(crate) fn parse(hello: v1::Hello) -> Result<Self, HelloError> {
-        if hello.protocol_version != PROTOCOL_VERSION {
-            return Err(HelloError::Version { theirs: hello.protocol_version });
-        }
+        check_version(&hello)?;
         let (challenge, node_id) = (Challenge::of(&hello), NodeId(hello.node_id));
         if !node_id.is_valid() {
             return Err(HelloError::Malformed("node id"));
@@ -220,6 +225,7 @@ impl PeerHello {
                     members: hello.genesis.into_iter().map(member_from_wire).collect::<Result<_, _>>()?,
                     partition_count: hello.partition_count,
                     replication_factor: hello.replication_factor,
+                    level: hello.founding_level.max(1).try_into().map_err(HelloError::Level)?,
                 };
                 Some(PeerCluster::check(id, hello.peer, genesis)?)
             }
@@ -238,6 +244,32 @@ impl PeerHello {
             cluster,
         })
     }
+}
+
+fn check_version(hello: &v1::Hello) -> Result<(), HelloError> {
+    if hello.protocol_version != PROTOCOL_VERSION {
+        return Err(HelloError::Version { theirs: hello.protocol_version });
+    }
+    if FeatureLevel::common(hello.feature_level) < FeatureLevel::OLDEST_SERVED {
+        return Err(HelloError::Outdated);
+    }
+    Ok(())
+}
+
+/// Refuses a caller that would misunderstand this node's hello: an older release would found a cluster with this node, or find its
+/// cluster id malformed.
+pub(super) fn check_caller(own: &v1::Hello, caller: &v1::Hello) -> Result<(), HelloRefusal> {
+    let why = match check_version(caller) {
+        Err(error @ HelloError::Outdated) => error.to_string(),
+        Ok(()) if caller.feature_level < own.founding_level => {
+            format!("it does not support feature level {}, which the cluster has", own.founding_level)
+        }
+        // The response tells the caller of another protocol version.
+        Ok(()) | Err(_) => return Ok(()),
+    };
+    let what =
+        format!("node {} at {} is refused: {why}", sanitize(&caller.node_id), sanitize(&caller.address));
+    Err(HelloRefusal::new(ErrorCode::ProtocolVersion, what))
 }
 
 impl PeerCluster {
@@ -383,9 +415,7 @@ pub(crate) fn recognise<'a>(
 ) -> Result<&'a PeerRecord, HelloRefusal> {
     let named = format!("node {} at {}", sanitize(&hello.node_id), sanitize(&hello.address));
     let refuse = |error: HelloError| HelloRefusal::new(error.code(), format!("{named} is refused: {error}"));
-    if hello.protocol_version != PROTOCOL_VERSION {
-        return Err(refuse(HelloError::Version { theirs: hello.protocol_version }));
-    }
+    check_version(hello).map_err(refuse)?;
     let incarnation = incarnation(&hello.incarnation).map_err(refuse)?;
     if hello.cluster_id.is_empty() {
         return Err(HelloRefusal::new(ErrorCode::Unavailable, format!("{named} is in no cluster yet")));

@@ -90,6 +90,7 @@ impl PeerService for PeerServer {
             return Err(refusal.status());
         }
         let mut hello = self.hello.current();
+        super::hello::check_caller(&hello, request.get_ref()).map_err(|refusal| refusal.status())?;
         claims::note(&self.claims, &hello, request.get_ref());
         probe::echo_padding(request.into_inner(), &mut hello);
         Ok(Response::new(hello))

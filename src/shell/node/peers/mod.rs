@@ -598,12 +598,10 @@ impl Peers {
         self.member_of(peer).is_some_and(|member| member.has_election_delay.load(Ordering::Relaxed))
     }
 
-    /// Whether a peer is connected and supports this feature level.
-    pub fn supports_level(&self, peer: PeerId, level: FeatureLevel) -> bool {
-        let can = |member: Arc<Member>| {
-            member.queue.is_connected() && FeatureLevel::common(member.level.load(Ordering::Relaxed)) >= level
-        };
-        self.member_of(peer).is_some_and(can)
+    /// The highest feature level that both this program and a peer support. `None`: the peer is not connected.
+    pub fn level_of(&self, peer: PeerId) -> Option<FeatureLevel> {
+        let member = self.member_of(peer).filter(|member| member.queue.is_connected())?;
+        Some(FeatureLevel::common(member.level.load(Ordering::Relaxed)))
     }
 
     /// A node's advertised Bolt address. This includes the local node and former members.

@@ -189,8 +189,7 @@ impl Queue {
         } else {
             request
         };
-        // Earlier programs cannot read a queued write with a user.
-        let write = self.router.prepare(request, if self.router.has_commit_ids() { user } else { "" })?.write;
+        let write = self.router.prepare(request, user)?.write;
         if write.extras.are_optional() {
             return Ok(write);
         }

@@ -1,46 +1,16 @@
-//! What a node knows of its cluster: the partitions, where they are served, and the feature level.
+//! What a node knows of its cluster: the partitions, and where they are served.
 
-use std::time::Duration;
-
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::PeerId;
 use kotoba_placement::PartitionId;
-use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 use tokio::time::Instant;
 
 use super::{Route, Router};
 
-const LEVEL_POLL: Duration = Duration::from_millis(20);
-
 impl Router {
     /// Whether the cluster has no other node.
     pub fn is_alone(&self) -> bool {
         self.handle.meta().active().count() == 1
-    }
-
-    pub fn can_stage(&self) -> bool {
-        self.handle.shared.level() >= FeatureLevel::STAGED_COMMITS
-    }
-
-    pub fn has_commit_ids(&self) -> bool {
-        self.handle.shared.level() >= FeatureLevel::COMMIT_IDS
-    }
-
-    /// Waits for a feature level, which a new or upgraded cluster reaches by itself.
-    pub async fn await_level(&self, needed: FeatureLevel, until: Instant) -> Result<(), ClusterError> {
-        while self.handle.shared.level() < needed {
-            if Instant::now() >= until {
-                let level = self.handle.shared.level();
-                let what = format!(
-                    "the cluster has feature level {level}, and this needs {needed}: a member runs an earlier version, is \
-                     away, or holds the level down"
-                );
-                return Err(ClusterError::new(ErrorCode::Unavailable, what));
-            }
-            tokio::time::sleep(LEVEL_POLL).await;
-        }
-        Ok(())
     }
 
     /// The deadline for retrying an operation that begins now.

@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 use bytes::Bytes;
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{Index, ReadMode};
 use kotoba_graph::transaction::ReadScope;
 use kotoba_placement::PartitionId;
@@ -55,9 +54,8 @@ impl Router {
 
     /// Whether a single write has to wait for a recent timestamp. A cluster without transactions does not depend on the oracle.
     pub(crate) fn needs_recent_timestamp(&self) -> bool {
-        let (shared, database) = (&self.handle.shared, &self.handle.database);
-        let has_times = (!database.id.is_default() || database.reserved.load(Ordering::Relaxed) > 0)
-            && shared.level() >= FeatureLevel::CHANGE_ROWS;
+        let database = &self.handle.database;
+        let has_times = !database.id.is_default() || database.reserved.load(Ordering::Relaxed) > 0;
         let Some(hooks) = self.hooks.get().filter(|_| has_times) else { return false };
         let refresh = database.timestamp_age.due();
         if refresh == Refresh::InBackground {

@@ -19,7 +19,6 @@ use std::{
 pub(crate) use barrier::Barriers;
 use bytes::Bytes;
 pub use hints::{Route, Routing};
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, PeerId, ReadMode};
 use kotoba_db_cluster_proto::v1::{
     ClientResponse, GetBlockRequest, LookupRequest, LookupResponse, ReadOptions,
@@ -59,12 +58,6 @@ pub struct Router {
 }
 
 impl Router {
-    /// Whether the cluster may have transactions although this node has not seen that level: the node supports it.
-    pub fn may_have_missed_transactions(&self) -> bool {
-        let needed = FeatureLevel::TRANSACTIONS;
-        self.handle.shared.level() < needed && self.peers.offered_level() >= needed
-    }
-
     /// A router that gives each request `deadline`.
     pub(crate) fn new(
         handle: NodeHandle,

@@ -6,6 +6,7 @@
 
 use std::path::Path;
 
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{HardState, Index, Position, SnapshotMeta, Term};
 use kotoba_graph::GraphMachine;
 use kotoba_placement::{MetaGroup, PartitionId};
@@ -49,8 +50,12 @@ pub(crate) fn mark(data_dir: &Path) -> Result<(), ClusterError> {
 ///
 /// # Errors
 /// If it cannot be written.
-pub(crate) fn empty<S: GraphStore>(store: &S, partition: PartitionId) -> Result<Position, ClusterError> {
-    GraphMachine::create(store, partition.group(), GENESIS)?;
+pub(crate) fn empty<S: GraphStore>(
+    store: &S,
+    partition: PartitionId,
+    level: FeatureLevel,
+) -> Result<Position, ClusterError> {
+    GraphMachine::create_at_level(store, partition.group(), GENESIS, level)?;
     Ok(GENESIS)
 }
 

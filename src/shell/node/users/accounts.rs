@@ -152,11 +152,6 @@ impl Accounts {
         .expect("plain data always encodes")
     }
 
-    /// Whether a member of release 0.2 would miss some of it.
-    pub fn has_extension(&self) -> bool {
-        self.0.values().any(Account::needs_extension)
-    }
-
     /// Puts the accounts into the registers of a database's backup. A restored database is its cluster's default one, so the roles in
     /// it move there. A tenant's backup has no other tenant's users.
     pub fn save_for(mut self, database: DatabaseId, registers: &mut Registers) {

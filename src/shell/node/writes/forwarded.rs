@@ -59,6 +59,10 @@ impl ForwardedWrites {
             responder.answer(Err(RequestError::Refused(Refusal::Malformed)));
             return;
         }
+        // The sender has seen the feature level rise, and this node has not yet.
+        if !self.handle.shared.is_migrated() {
+            return responder.answer(Err(RequestError::NotHere));
+        }
         let proposal = Command::Propose { group: partition.group(), entry, responder };
         match self.handle.commands.try_send(proposal) {
             Ok(()) => {}

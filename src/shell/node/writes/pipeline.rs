@@ -282,8 +282,8 @@ impl Pipeline {
             }
             Need::IssuedTimestamp => self.run_hook(token, TransactionHook::LearnTimestamp),
             Need::RecentTimestamp => self.run_hook(token, TransactionHook::RefreshTimestamp),
-            Need::Level => {
-                let what = "the write needs feature level 4: a member runs an earlier version, is away, or holds the level down";
+            Need::Migration => {
+                let what = "the cluster has not raised its feature level yet";
                 self.schedule_retry(token, Attempt::not_done(ErrorCode::Unavailable, what));
             }
             Need::Edge { edge, hint } => {
@@ -477,8 +477,8 @@ impl Pipeline {
         if outcome::is(&response, ErrorCode::MalformedValue)
             && in_flight.command.as_deref().is_some_and(Extras::are_in)
         {
-            // The cluster has the feature level, but the partition does not yet.
-            return self.provide(token, Need::Level);
+            // A leader of the previous release accepts a write before it has raised the partition's feature level.
+            return self.provide(token, Need::Migration);
         }
         if outcome::is(&response, ErrorCode::Constraint)
             && let Some(broken) = in_flight.last.take_if(|last| last.code() == ErrorCode::Constraint)

@@ -1,7 +1,7 @@
 //! Turns a client's request into a log entry: validates it, canonicalizes it and finds its partition.
 
 use bytes::Bytes;
-use kotoba_base::{level::FeatureLevel, limits::CLIENT_ID_BYTES_MAX};
+use kotoba_base::limits::CLIENT_ID_BYTES_MAX;
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use kotoba_graph::{
     Cid, Generation, GraphOperation, RequestId, RoutingKey, commit::Preamble, routing_key, single::Extras,
@@ -56,8 +56,8 @@ pub(crate) enum Need {
     IssuedTimestamp,
     /// A timestamp close to the time of the write.
     RecentTimestamp,
-    /// A feature level that the cluster does not have yet.
-    Level,
+    /// The migration of an old cluster. Only its queued writes get this far.
+    Migration,
 }
 
 impl Session {
@@ -196,38 +196,27 @@ impl Router {
         Prepared { write, need }
     }
 
-    /// The timestamp that writes must follow: the highest known one, once the feature level lets entries carry it.
-    pub(super) fn after(&self) -> Option<Timestamp> {
-        (self.handle.shared.level() >= FeatureLevel::CATALOGUE).then(|| self.handle.database.known())
-    }
-
-    /// The highest timestamp that a write can have before the oracle issues one above `known`.
-    pub(super) fn reach_of(&self, known: Timestamp) -> Timestamp {
-        if self.has_commit_ids() { known.stride_end() } else { known }
-    }
-
     /// The entry for a write's command. In a cluster without transactions and users that is mostly the command itself. `checked` was
     /// known before the target of an edge was read.
     pub(super) fn entry(&self, write: &Write, command: Bytes, checked: Timestamp) -> Bytes {
-        let known = self.after().unwrap_or_default();
-        let entry = match known.max(write.extras.after.min(self.reach_of(known))) {
+        let known = self.known();
+        let entry = match known.max(write.extras.after.min(known.stride_end())) {
             Timestamp::ZERO if write.extras.are_optional() => command,
             after => Extras { after, ..write.extras.clone() }.before(&command),
         };
-        let preamble = Preamble { user: &write.user, known: checked, is_batch: false };
-        if self.has_commit_ids() { preamble.before(entry) } else { entry }
+        Preamble { user: &write.user, known: checked, is_batch: false }.before(entry)
     }
 
     pub(super) fn need(&self, write: &Write) -> Need {
-        match self.after() {
-            None if !write.extras.are_optional() => return Need::Level,
-            // A client with a timestamp got it from a node that knows a higher feature level.
-            None if write.extras.after > Timestamp::ZERO && self.may_have_missed_transactions() => {
-                return Need::Level;
-            }
-            Some(known) if write.extras.after > self.reach_of(known) => return Need::IssuedTimestamp,
-            Some(_) if self.needs_recent_timestamp() => return Need::RecentTimestamp,
-            Some(_) | None => {}
+        if !self.handle.shared.is_migrated() {
+            return Need::Migration;
+        }
+        // No write can have a higher timestamp before the oracle issues a new one.
+        if write.extras.after > self.known().stride_end() {
+            return Need::IssuedTimestamp;
+        }
+        if self.needs_recent_timestamp() {
+            return Need::RecentTimestamp;
         }
         let key = match &write.operation {
             GraphOperation::CreateNode { block } if !write.extras.marks.is_empty() => {

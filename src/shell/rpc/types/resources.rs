@@ -137,7 +137,6 @@ pub enum NoProjection {
     Never,
     WriteRate,
     TooLarge,
-    FeatureLevel,
 }
 
 impl NoProjection {
@@ -147,7 +146,6 @@ impl NoProjection {
             Self::Never => "--full-copy is never, and this node lacks some partitions",
             Self::WriteRate => "--full-copy is auto, and the cluster writes too fast",
             Self::TooLarge => "the graph does not fit in --projection-memory",
-            Self::FeatureLevel => "the cluster is below feature level 9",
         }
     }
 }

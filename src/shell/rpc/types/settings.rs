@@ -2,9 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_error::{ClusterError, ErrorCode};
-use kotoba_placement::{Register, Registers, absence};
+use kotoba_placement::absence;
 
 const DEFAULT_RETENTION: &str = "default_retention";
 const EDITION: &str = "edition";
@@ -53,11 +52,6 @@ impl<T> Setting<T> {
 pub struct ClusterSettings(BTreeMap<String, String>);
 
 impl ClusterSettings {
-    /// The settings in effect. The feature levels of earlier releases have no settings register, and imply those releases' defaults.
-    pub fn at_level(level: FeatureLevel, registers: &Registers) -> Self {
-        Self::decode(Registers::implied_settings(level).unwrap_or_else(|| registers.get(Register::Settings)))
-    }
-
     /// Reads the register.
     pub fn decode(bytes: &[u8]) -> Self {
         let text = String::from_utf8_lossy(bytes);
@@ -185,12 +179,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_cluster_keeps_its_defaults_until_they_are_changed() {
-        let of = |level| ClusterSettings::at_level(level, &Registers::default());
-        let (new, mut old) = (of(FeatureLevel::CHANGE_ROWS), of(FeatureLevel::RELEASE_0_2));
-        assert_eq!((new.defers_uniqueness(), new.rebuild_after()), (false, Some(absence::DELAY)));
+    fn changed_settings_hold_until_they_are_reset() {
+        let mut old = ClusterSettings::decode(b"bolt_defer_uniqueness=true\nrebuild_after=off\n");
         assert_eq!((old.defers_uniqueness(), old.rebuild_after()), (true, None));
-        assert_eq!(old.encode(), Registers::implied_settings(FeatureLevel::RELEASE_0_2).unwrap());
         for (name, value) in
             [(REBUILD_AFTER, "0s"), (REBUILD_AFTER, "1s\n1s"), (DEFER_UNIQUENESS, "1"), (RESTORED_FROM, "a")]
         {

@@ -16,9 +16,8 @@ pub fn request<M>(message: M) -> Request<M> {
     request
 }
 
-/// Refuses a client that cannot read the backups of a cluster at `level`. Every backup is written in the formats of level 10 or later.
-pub fn check_client<M>(request: &Request<M>, level: FeatureLevel) -> Result<(), ClusterError> {
-    let needed = level.max(FeatureLevel::COMMIT_IDS);
+/// Refuses a client that cannot read the backups of a cluster at level `needed`.
+pub fn check_client<M>(request: &Request<M>, needed: FeatureLevel) -> Result<(), ClusterError> {
     let stated = request.metadata().get(LEVEL_KEY).map_or(Some(0), |text| text.to_str().ok()?.parse().ok());
     let stated =
         stated.ok_or_else(|| errors::malformed(format!("the metadata {LEVEL_KEY} is not a number")))?;
@@ -36,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_must_read_level_10_and_the_level_of_the_cluster() {
+    fn a_client_must_read_the_level_of_the_cluster() {
         let check = |stated: Option<&str>, level| {
             let mut request = Request::new(());
             if let Some(stated) = stated {
@@ -44,12 +43,12 @@ mod tests {
             }
             check_client(&request, FeatureLevel::common(level)).map_err(|error| error.to_string())
         };
-        for (stated, level) in [("10", 1), ("10", 10), ("11", 10), ("11", 11), ("999", 11)] {
+        for (stated, level) in [("10", 10), ("11", 10), ("11", 11), ("999", 11)] {
             assert_eq!(check(Some(stated), level), Ok(()), "{stated} at {level}");
         }
         for (stated, level, refusal) in [
-            (None, 1, "level 10"),
-            (Some("9"), 9, "level 10"),
+            (None, 10, "level 10"),
+            (Some("9"), 10, "level 10"),
             (Some("10"), 11, "level 11"),
             (Some("ten"), 10, "not a number"),
         ] {

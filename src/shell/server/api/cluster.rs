@@ -190,7 +190,7 @@ impl KotobaClusterBuilder {
     }
 
     /// Caps the cluster's feature level, so that this node can be downgraded to a version that supports this level. The cap holds until the
-    /// node is started without it. The default is the highest level that this version supports.
+    /// node is started without it, and is at least [`FeatureLevel::OLDEST_SERVED`]. The default is the highest level that this version supports.
     pub fn max_feature_level(mut self, level: FeatureLevel) -> Self {
         self.max_feature_level = level;
         self
@@ -541,7 +541,7 @@ impl KotobaCluster {
         status.membership = self.shared.members().stats(factor, partitions);
         let Ok(services) = self.shared.services() else { return status };
         let services = services.current();
-        if let Ok(serving) = services.serving() {
+        if let Ok(serving) = services.member() {
             describe(serving, &mut status);
             status.serving = services.is_serving().await;
         }

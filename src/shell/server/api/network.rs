@@ -126,7 +126,7 @@ pub(super) struct NodeProver(pub(super) std::sync::Weak<super::shared::Shared>);
 
 impl Prover for NodeProver {
     fn proof_for(&self, address: &str) -> Option<bytes::Bytes> {
-        self.0.upgrade()?.services().ok()?.serving().ok()?.router.channels.proof_for(address)
+        self.0.upgrade()?.services().ok()?.member().ok()?.router.channels.proof_for(address)
     }
 }
 

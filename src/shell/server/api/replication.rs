@@ -60,7 +60,7 @@ impl ReplicationManager {
         primary: &NodeId,
     ) -> Result<Option<Cid>, ClusterError> {
         let services = self.shared.data_services().await?;
-        let serving = services.serving()?;
+        let serving = services.member()?;
         self.check_member(serving, primary)?;
         let operation = convert::canonical(operation, OperationDetails::default())?;
         let taken = serving.queue.enqueue_sessionless(operation).await?;
@@ -74,7 +74,7 @@ impl ReplicationManager {
     /// If `node` is not a member, is unreachable, or has not caught up within the request timeout.
     pub async fn sync_with_node(&self, node: &NodeId) -> Result<(), ClusterError> {
         let services = self.shared.data_services().await?;
-        let serving = services.serving()?;
+        let serving = services.member()?;
         let address = self.check_member(serving, node)?;
         let until = Instant::now() + self.shared.tuning.network.request_timeout;
         let targets = target_indexes(serving, node, self.shared.tuning.network.request_timeout).await?;
@@ -111,7 +111,7 @@ impl ReplicationManager {
             .shared
             .services()
             .ok()
-            .and_then(|services| services.serving().ok().map(|serving| serving.router.routing.meta()));
+            .and_then(|services| services.member().ok().map(|serving| serving.router.routing.meta()));
         ReplicationStatus {
             membership: self.shared.members().stats(config.replication_factor, config.partition_count),
             health,
@@ -135,7 +135,7 @@ impl ReplicationManager {
             }
         }
         if let Ok(services) = self.shared.services()
-            && let Ok(serving) = services.serving()
+            && let Ok(serving) = services.member()
             && let Some(peer) = serving.router.handle.meta().active_peer(node)
         {
             self.shared.report_failure(serving, peer);

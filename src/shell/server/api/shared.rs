@@ -174,7 +174,7 @@ impl Shared {
     /// The replication factor and partition count: the cluster's once the node has joined, and the configured ones before.
     pub(super) fn counts(&self) -> (usize, usize) {
         let services = self.services().ok();
-        let serving = services.as_ref().and_then(|services| services.serving().ok());
+        let serving = services.as_ref().and_then(|services| services.member().ok());
         match serving.map(|serving| serving.transactions.current().router.handle.meta()) {
             Some(meta) => (meta.replication_factor as usize, meta.map.partition_count as usize),
             None => (self.config.replication_factor, self.config.partition_count),
@@ -188,13 +188,13 @@ impl Shared {
     /// The number of queued operations that are not delivered yet.
     fn queued(&self) -> usize {
         let services = self.services().ok();
-        let serving = services.as_ref().and_then(|services| services.serving().ok());
+        let serving = services.as_ref().and_then(|services| services.member().ok());
         serving.map_or(0, |serving| serving.queue.counts().0)
     }
 
     fn has_sick_member(&self) -> bool {
         let services = self.services().ok();
-        let serving = services.as_ref().and_then(|services| services.serving().ok());
+        let serving = services.as_ref().and_then(|services| services.member().ok());
         serving.is_some_and(|serving| !serving.router.handle.shared.health.borrow().sick.is_empty())
     }
 

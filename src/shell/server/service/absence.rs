@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use kotoba_base::{InsertAll as _, level::FeatureLevel};
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_db_cluster_proto::v1;
 use kotoba_placement::{
@@ -81,10 +81,6 @@ impl Services {
         judge: impl FnOnce(&Observation<'_>) -> Result<Option<Verdict>, ClusterError>,
     ) -> Result<(), ClusterError> {
         let serving = self.serving()?;
-        if serving.router.routing.level() < FeatureLevel::AVAILABILITY {
-            let what = format!("rebuilding replicas needs feature level {}", FeatureLevel::AVAILABILITY);
-            return Err(ClusterError::new(ErrorCode::Unavailable, what));
-        }
         let _guard = self.0.membership_lock.lock().await;
         let meta = self.latest_meta().await?;
         let (peer, absent) = match judge(&serving.observe(&meta))? {

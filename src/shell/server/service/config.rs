@@ -10,7 +10,7 @@ use super::Services;
 
 impl Services {
     pub(super) fn cluster_config(&self) -> Result<v1::ClusterConfig, ClusterError> {
-        let serving = self.serving()?;
+        let serving = self.member()?;
         Ok(v1::ClusterConfig {
             cluster_id: serving.transactions.cluster_id(),
             ..config_of(&serving.router.routing)

@@ -108,7 +108,7 @@ impl Services {
         &self,
         request: &v1::HeartbeatRequest,
     ) -> Result<v1::HeartbeatResponse, ClusterError> {
-        let router = &self.serving()?.router;
+        let router = &self.member()?.router;
         member(&router.routing.meta(), &request.from_node)?;
         let groups = router.handle.status().await.map_err(|error| of_request(error, PartitionId(0)))?;
         let meta = groups.iter().find(|group| group.group == GroupId::META);
@@ -133,7 +133,7 @@ impl Services {
         body: Body,
         payloads: Vec<Bytes>,
     ) -> Result<Option<Message>, ClusterError> {
-        let handle = &self.serving()?.router.handle;
+        let handle = &self.member()?.router.handle;
         let message = Message { from: endpoints.from, to: endpoints.to, term, body };
         let (reply, answer) = oneshot::channel();
         let command = Command::Consensus { group: endpoints.group, message, payloads, reply };
@@ -142,7 +142,7 @@ impl Services {
     }
 
     fn term(&self, group: GroupId) -> Result<u64, ClusterError> {
-        Ok(self.serving()?.router.routing.term(group))
+        Ok(self.member()?.router.routing.term(group))
     }
 
     fn endpoints(
@@ -152,7 +152,7 @@ impl Services {
         ids: (u64, u64),
         cluster: &str,
     ) -> Result<Endpoints, ClusterError> {
-        let handle = &self.serving()?.router.handle;
+        let handle = &self.member()?.router.handle;
         let meta = handle.meta();
         if !cluster.is_empty() && ClusterId::from_hex(cluster) != Some(meta.cluster_id) {
             let what = format!("a message of cluster {cluster:?} came to cluster {}", meta.cluster_id);

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::{InsertAll as _, level::FeatureLevel};
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::Command as Entry;
@@ -96,10 +96,6 @@ impl ConsistencyChecker {
             (self.services.of_layout(LayoutId::of(group))?, PartitionId(group.local().0 - 1));
         let router = &services.serving()?.router;
         let handle = &router.handle;
-        // Below this level, a member may run a version that does not know these markers.
-        if handle.shared.level() < FeatureLevel::CONTENTS {
-            return Ok(());
-        }
         let meta = handle.meta();
         let members = meta.map.group(partition.group()).filter(|members| members.is_settled());
         let Some(members) = members.filter(|members| members.places().count() > 1) else { return Ok(()) };

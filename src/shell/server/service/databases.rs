@@ -54,7 +54,6 @@ impl Serving {
             databases: Arc::clone(&self.databases),
             slow: Arc::clone(&self.slow),
             logs: self.logs.clone(),
-            began: self.began,
         }
     }
 }
@@ -68,18 +67,18 @@ impl Services {
     /// The services of the layout that the directory names for this database. Changes of the members need those of the genesis layout.
     pub(crate) fn current(&self) -> Cow<'_, Self> {
         let successor =
-            self.serving().ok().and_then(|serving| self.of_layout(serving.router.handle.successor()?).ok());
+            self.member().ok().and_then(|serving| self.of_layout(serving.router.handle.successor()?).ok());
         successor.map_or(Cow::Borrowed(self), Cow::Owned)
     }
 
     /// Like `current`, but waits while the database is paused.
     pub(crate) async fn unpaused(&self) -> Result<Self, ClusterError> {
-        self.of_manager(self.serving()?.transactions.serving().await)
+        self.of_manager(self.member()?.transactions.serving().await)
     }
 
     /// Refuses a client that iterates over the partitions of an earlier layout. A client that sends no count may be one.
     pub(super) fn check_partition_count(&self, metadata: &MetadataMap) -> Result<(), ClusterError> {
-        let handle = &self.serving()?.router.handle;
+        let handle = &self.member()?.router.handle;
         match metadata.get(database::PARTITIONS_HEADER) {
             Some(count) if *count != handle.layout.partitions.to_string() => Err(database::repartitioned()),
             None if handle
@@ -103,16 +102,16 @@ impl Services {
         named: &DatabaseRef,
         login: &Login,
     ) -> Result<Self, ClusterError> {
-        self.of_manager(self.serving()?.databases.open(named, login).await?.serving().await)
+        self.of_manager(self.member()?.databases.open(named, login).await?.serving().await)
     }
 
     /// The services of a layout, for internal work, which continues in a dropped database.
     pub(super) fn of_layout(&self, id: LayoutId) -> Result<Self, ClusterError> {
-        self.of_manager(self.serving()?.databases.for_peer(id)?)
+        self.of_manager(self.member()?.databases.for_peer(id)?)
     }
 
     fn of_manager(&self, manager: Arc<TransactionManager>) -> Result<Self, ClusterError> {
-        let (any, id) = (self.serving()?, manager.layout().id);
+        let (any, id) = (self.member()?, manager.layout().id);
         let serving = (!id.is_genesis())
             .then(|| Arc::clone(self.others().entry(id).or_insert_with(|| any.of_database(manager).into())));
         Ok(Self(Arc::clone(&self.0), serving))

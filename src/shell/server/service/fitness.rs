@@ -37,7 +37,7 @@ impl Serving {
 impl Services {
     /// Tells a gRPC client if it should prefer other nodes. It is not refused: only the client knows which ones it reaches.
     pub(super) fn with_fitness<T>(&self, mut response: Response<T>) -> Response<T> {
-        if self.serving().is_ok_and(|serving| {
+        if self.member().is_ok_and(|serving| {
             !serving.is_fit_for_clients(serving.router.peer()) || serving.defers_to_warm_nodes()
         }) {
             response.metadata_mut().insert(UNFIT_KEY, MetadataValue::from_static("1"));

@@ -72,10 +72,10 @@ impl Health {
     /// Keeps the condition up to date, for ever.
     pub(crate) async fn watch(self, services: Services) {
         let (mut first_contact, mut was_ready) = (None, false);
-        let mut verdicts = services.opened().await.router.handle.shared.health.subscribe();
+        let mut verdicts = services.joined().await.router.handle.shared.health.subscribe();
         loop {
             let current = services.current();
-            let mut checks = Checks { serving: current.opened().await, first_contact, was_ready };
+            let mut checks = Checks { serving: current.joined().await, first_contact, was_ready };
             let condition = checks.condition(&self.condition()).await;
             (first_contact, was_ready) = (checks.first_contact, checks.was_ready);
             let is_ready = condition == Condition::Ready;
@@ -154,6 +154,9 @@ impl Checks<'_> {
         }
         if let Some(cause) = sickness {
             return Some(cause.description());
+        }
+        if !router.handle.shared.is_migrated() {
+            return Some("it waits for all members, to raise the feature level");
         }
         if self.serving.users.awaits_first() {
             return Some("it waits for the first admin");

@@ -15,7 +15,7 @@ impl Services {
         // No node may join meanwhile, since it might not support the new level.
         let _guard = self.0.membership_lock.lock().await;
         let meta = self.latest_meta().await?;
-        let own = self.serving()?.router.handle.shared.peer;
+        let own = self.member()?.router.handle.shared.peer;
         let followers: BTreeSet<_> = meta.followers().insert_all();
         for peer in followers.iter().filter(|peer| **peer != own) {
             self.check_supports(&meta.members[peer], level).await?;
@@ -27,7 +27,7 @@ impl Services {
     }
 
     async fn check_supports(&self, member: &Member, level: FeatureLevel) -> Result<(), ClusterError> {
-        let hello = self.serving()?.router.peers.probe_address(&member.address).await;
+        let hello = self.member()?.router.peers.probe_address(&member.address).await;
         let is_ready = hello.is_some_and(|hello| {
             hello.incarnation == member.incarnation
                 && hello.level >= level

@@ -63,7 +63,7 @@ impl Services {
 
     /// Adds keys in the meta group, which this node leads, and removes those of former members. A registered key is never replaced.
     pub(super) async fn register_keys(&self, new: &[(Incarnation, PublicKey)]) -> Result<(), ClusterError> {
-        let serving = self.serving()?;
+        let serving = self.member()?;
         // Each lost compare-and-set was won by another change, so there is progress.
         while new.iter().any(|(incarnation, _)| !serving.has_key_of(*incarnation)) {
             let meta = self.latest_meta().await?;

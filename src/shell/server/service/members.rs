@@ -84,14 +84,14 @@ impl Services {
         request: v1::JoinRequest,
         hop: Hop,
     ) -> Result<v1::JoinResponse, ClusterError> {
-        let router = &self.serving()?.router;
+        let router = &self.member()?.router;
         let node = request
             .node
             .as_ref()
             .ok_or_else(|| errors::malformed("the joining node does not say who it is"))?;
         let node_id = NodeId(node.id.clone());
         let is_member = router.routing.meta().active_peer(&node_id).is_some();
-        let may_need_approval = self.serving()?.users.exist()
+        let may_need_approval = self.member()?.users.exist()
             && router.routing.level() >= FeatureLevel::MEMBER_KEYS
             && !address_of(node).is_empty();
         if is_member && !may_need_approval {
@@ -157,13 +157,13 @@ impl Services {
             Some(_) => GroupId::META,
             // Between nodes, a group of a non-default database is named by its global id minus one.
             None if let Some(group) =
-                self.serving()?.router.handle.meta().map.partition(PartitionId(request.partition)) =>
+                self.member()?.router.handle.meta().map.partition(PartitionId(request.partition)) =>
             {
                 group.group
             }
-            None => self.serving()?.router.checked_partition(request.partition)?.group(),
+            None => self.member()?.router.checked_partition(request.partition)?.group(),
         };
-        let layout = &self.serving()?.router.handle.layout;
+        let layout = &self.member()?.router.handle.layout;
         if !layout.id.is_genesis() {
             let request =
                 v1::RepairReplicaRequest { partition: layout.group(group).0.wrapping_sub(1), ..request };
@@ -211,7 +211,7 @@ impl Services {
     async fn commit_marker(&self, group: GroupId, what: &str) -> Result<(), ClusterError> {
         let own = self.of_layout(LayoutId::of(group))?;
         match PartitionId::of_group(group.local()) {
-            None if group != GroupId::META => own.serving()?.transactions.commit_control_marker().await,
+            None if group != GroupId::META => own.member()?.transactions.commit_control_marker().await,
             Some(PartitionId(partition)) => {
                 let marker = v1::StartVerifyRequest { partition, forwarded: false };
                 own.do_start_verify(marker).await.map(drop)
@@ -251,7 +251,7 @@ impl Services {
 
     /// A node's own status, if it responds.
     async fn status_at(&self, peer: PeerId) -> Option<v1::NodeStatus> {
-        let router = &self.serving().ok()?.router;
+        let router = &self.member().ok()?.router;
         let request = v1::StatusRequest { local: true };
         let reported = if peer == router.handle.shared.peer {
             self.do_status(request).await.ok()?.into_inner()
@@ -267,7 +267,7 @@ impl Services {
     async fn assign(&self, node: &NodeId, role: MemberRole, copies_min: u32) -> Result<(), ClusterError> {
         let _guard = self.0.membership_lock.lock().await;
         let meta = self.latest_meta().await?;
-        let absent = self.serving()?.router.handle.shared.absent();
+        let absent = self.member()?.router.handle.shared.absent();
         let what = match meta.voting().find(|(peer, other)| absent.contains(peer) && other.node != *node) {
             Some((_, other)) => format!("node {node} cannot {role} (node {} is absent)", other.node),
             None => format!("node {node} cannot {role}"),
@@ -333,12 +333,12 @@ impl Services {
         what: &str,
     ) -> Result<(), ClusterError> {
         let reachable = self.reachable()?;
-        let (mut after, absent) = (meta.clone(), self.serving()?.router.handle.shared.absent());
+        let (mut after, absent) = (meta.clone(), self.member()?.router.handle.shared.absent());
         if !matches!(after.apply_with_absent(command.clone(), &absent), MetaOutcome::Done) {
             // The meta group will refuse the command with the reason.
             return Ok(());
         }
-        let plan = self.serving()?.router.handle.shared.plan(&after, &absent);
+        let plan = self.member()?.router.handle.shared.plan(&after, &absent);
         let concerned =
             meta.map.partitions().filter(|group| group.replicas.iter().any(|place| place.peer == peer));
         for group in concerned {
@@ -367,13 +367,13 @@ impl Services {
 
     /// This node, and those it is connected with.
     fn reachable(&self) -> Result<BTreeSet<PeerId>, ClusterError> {
-        let router = &self.serving()?.router;
+        let router = &self.member()?.router;
         let own = router.handle.shared.peer;
         Ok(router.peers.connected().into_iter().chain([own]).insert_all())
     }
 
     pub(super) async fn do_list_members(&self) -> Result<Response<v1::ListMembersResponse>, ClusterError> {
-        let router = &self.serving()?.router;
+        let router = &self.member()?.router;
         let index = router.barriers.confirm(GroupId::META, router.deadline).await?;
         let applied = router.handle.wait_applied(GroupId::META, index);
         match timeout(router.deadline, applied).await {
@@ -384,7 +384,7 @@ impl Services {
         let plan = router.handle.shared.plan(&meta, &absent);
         let mut answer =
             Response::new(list_of(&meta, &plan, &self.reachable()?, &router.peers.member_liveness()));
-        answer.get_mut().partition_count = self.serving()?.transactions.current().layout().partitions;
+        answer.get_mut().partition_count = self.member()?.transactions.current().layout().partitions;
         for member in absent.iter().filter_map(|peer| meta.members.get(peer)) {
             absence::append(answer.metadata_mut(), &member.node);
         }
@@ -395,7 +395,7 @@ impl Services {
 
     /// The meta group's leader, or `None` if it is this node.
     pub(super) fn meta_leader(&self, hop: Hop) -> Result<Option<PeerId>, ClusterError> {
-        match self.serving()?.router.routing.route(GroupId::META, 0) {
+        match self.member()?.router.routing.route(GroupId::META, 0) {
             Route::Here => Ok(None),
             Route::Peer(peer) if hop == Hop::First => Ok(Some(peer)),
             Route::Peer(_) | Route::Nobody => Err(unavailable("nobody leads the meta group")),
@@ -409,7 +409,7 @@ impl Services {
         message: M,
         call: impl FnOnce(ClusterClient, Request<M>) -> F,
     ) -> Result<A, ClusterError> {
-        let router = &self.serving()?.router;
+        let router = &self.member()?.router;
         let address = router.routing.address(peer).ok_or(ClusterError::NoLeader)?;
         let client = router.channels.cluster(&address)?;
         let call = |mut request: Request<M>| {
@@ -422,7 +422,7 @@ impl Services {
 
     /// A linearizable read of the meta group's state.
     pub(super) async fn latest_meta(&self) -> Result<Arc<MetaState>, ClusterError> {
-        let handle = &self.serving()?.router.handle;
+        let handle = &self.member()?.router.handle;
         let read = handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
         read.await.map_err(|error| unavailable(&error))?;
         Ok(handle.meta())
@@ -430,7 +430,7 @@ impl Services {
 
     /// Proposes an entry to the meta group, which this node leads, and returns its outcome.
     pub(super) async fn decide(&self, entry: Vec<u8>) -> Result<MetaOutcome, ClusterError> {
-        let handle = &self.serving()?.router.handle;
+        let handle = &self.member()?.router.handle;
         let applied = handle.propose(GroupId::META, entry.into()).await.map_err(|error| {
             let what = format!("whether the members changed is not known: {error:?}");
             ClusterError::new(ErrorCode::UnknownOutcome, what)

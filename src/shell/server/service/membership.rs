@@ -35,21 +35,20 @@ impl Services {
         request: v1::JoinRequest,
         hop: Hop,
     ) -> Result<v1::JoinResponse, ClusterError> {
-        let serving = self.serving()?;
-        let (routing, handle) = (&serving.router.routing, &serving.router.handle);
+        let serving = self.member()?;
+        let handle = &serving.router.handle;
         if request.incarnation.is_empty() && request.cluster_id.is_empty() {
             return self.announce(request, hop).await;
         }
         let joiner = Joiner::parse(&request)?;
         joiner.check_cluster(&handle.meta())?;
+        if joiner.is_tie_breaker && matches!(joiner.status_in(&handle.meta())?, JoinStatus::Unknown) {
+            // The meta group of an old cluster would ignore the entry that admits it.
+            self.serving()?;
+        }
         // The response has the users' password hashes, and a member's incarnation is not secret.
         let subject = join_subject(&request.challenge, &joiner.address);
         serving.router.peers.authenticator().verify(joiner.incarnation, &subject, &request.proof)?;
-        // Check before forwarding: an older leader would admit it as an ordinary node.
-        if joiner.is_tie_breaker && routing.level() < FeatureLevel::TIE_BREAKERS {
-            let what = "a tie-breaker needs feature level 5, which the cluster does not have yet";
-            return Err(ClusterError::new(ErrorCode::Unavailable, what));
-        }
         match joiner.status_in(&handle.meta())? {
             JoinStatus::Member if joiner.is_in_its_zone(&handle.meta()) => {
                 return Ok(joined(&serving.router));
@@ -77,7 +76,7 @@ impl Services {
         // Serialize joins, so that the second of two nodes with the same name sees the first.
         let _guard = self.0.membership_lock.lock().await;
         let meta = self.latest_meta().await?;
-        let (has_keys, mut key) = (self.serving()?.router.routing.level() >= FeatureLevel::MEMBER_KEYS, None);
+        let (has_keys, mut key) = (self.member()?.router.routing.level() >= FeatureLevel::MEMBER_KEYS, None);
         let command = match joiner.status_in(&meta)? {
             JoinStatus::Member if joiner.is_in_its_zone(&meta) => return Ok(()),
             JoinStatus::Member => {
@@ -85,7 +84,7 @@ impl Services {
                 MetaCommand::AssignZone { node_id: joiner.node.clone(), zone }
             }
             JoinStatus::Unknown
-                if self.serving()?.users.exist() && !meta.announced.contains_key(&joiner.node) =>
+                if self.member()?.users.exist() && !meta.announced.contains_key(&joiner.node) =>
             {
                 let Joiner { node, address, .. } = joiner;
                 let what = format!(
@@ -130,7 +129,7 @@ impl Services {
             }
         };
         let adds_member = matches!(command, MetaCommand::AddNode { .. } | MetaCommand::ReplaceNode { .. });
-        let needed = self.serving()?.router.routing.level();
+        let needed = self.member()?.router.routing.level();
         if adds_member && joiner.level < needed {
             let what = format!(
                 "node {} at {} cannot join: {}",
@@ -148,7 +147,7 @@ impl Services {
             MetaCommand::AddNode { node_id, address, incarnation } if joiner.is_tie_breaker => {
                 LevelCommand::AdmitTieBreaker { level, node_id, address, incarnation }.encode()
             }
-            // Members at the first level can decode only the bare command.
+            // At the first level, the meta group applies only the bare command.
             command if adds_member && needed > FeatureLevel::FIRST => {
                 LevelCommand::Admit { level, command }.encode()
             }
@@ -163,7 +162,7 @@ impl Services {
 
     /// An empty directory that takes a member's name is sent that member's data, so in a cluster with users it needs a credential.
     fn authorize_replacement(&self, joiner: &Joiner, old_address: &str) -> Result<(), ClusterError> {
-        let (serving, Joiner { node, address, .. }) = (self.serving()?, joiner);
+        let (serving, Joiner { node, address, .. }) = (self.member()?, joiner);
         // Dialling it back verifies that its certificate names the member's host.
         let is_certified = self.0.access.has_mutual_tls() && address == old_address;
         if !serving.users.exist()
@@ -182,7 +181,7 @@ impl Services {
 
     /// Approves, for an admin, the empty data directory at `address` as the replacement of a member.
     pub(super) async fn approve_replacement(&self, node: &NodeId, address: &str) -> Result<(), ClusterError> {
-        let found = self.serving()?.router.peers.probe_address(address).await;
+        let found = self.member()?.router.peers.probe_address(address).await;
         let waiting = found.filter(|hello| hello.is_waiting_as(node));
         let key = waiting.and_then(|hello| Some((hello.incarnation, hello.public_key?)));
         let _guard = self.0.membership_lock.lock().await;
@@ -191,7 +190,7 @@ impl Services {
 
     /// Checks that a new node is reachable at its advertised address, since replicas will be sent there. Returns its key.
     async fn check_reachable(&self, joiner: &Joiner) -> Result<Option<PublicKey>, ClusterError> {
-        let found = self.serving()?.router.peers.probe_address(&joiner.address).await;
+        let found = self.member()?.router.peers.probe_address(&joiner.address).await;
         if let Some(hello) = found.filter(|hello| hello.incarnation == joiner.incarnation) {
             return Ok(hello.public_key);
         }
@@ -204,7 +203,7 @@ impl Services {
 
     /// A name belongs to one live node, so the data directory that is being replaced must not respond.
     async fn check_gone(&self, joiner: &Joiner, meta: &MetaState, old: PeerId) -> Result<(), ClusterError> {
-        let router = &self.serving()?.router;
+        let router = &self.member()?.router;
         let member = meta.members.get(&old).ok_or_else(|| joiner.refused(MetaRefusal::UnknownNode))?;
         let is_alive = old == router.handle.shared.peer
             || router
@@ -228,7 +227,7 @@ impl Services {
 
     /// A data directory belongs to one live node, so no copy of it may respond at the old address.
     async fn check_moved(&self, joiner: &Joiner, meta: &MetaState, peer: PeerId) -> Result<(), ClusterError> {
-        let router = &self.serving()?.router;
+        let router = &self.member()?.router;
         let member = meta.members.get(&peer).ok_or_else(|| joiner.refused(MetaRefusal::UnknownPeer))?;
         let duplicate_address = if peer == router.handle.shared.peer {
             (self.address() != joiner.address).then(|| self.address().to_owned())

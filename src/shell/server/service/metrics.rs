@@ -418,7 +418,7 @@ impl Services {
     /// Renders the response to a scrape.
     pub(super) async fn metrics(&self, health: &Health, data_dir: &Path) -> Result<String, ClusterError> {
         let current = self.current();
-        let (serving, data_dir) = (current.serving()?, data_dir.to_owned());
+        let (serving, data_dir) = (current.member()?, data_dir.to_owned());
         // Thousands of files take a while to count.
         let resources = tasks::blocking(move || {
             let wide = |count: Option<usize>| count.map(|count| count as u64);

@@ -1,7 +1,7 @@
 //! A node's gRPC services, for clients and for other nodes' reads.
 //!
 //! [`Services`] exists before the node has a cluster. Until `Services::open`, `Status` reports what the node is waiting for, and other
-//! calls get `UNAVAILABLE`. This file only dispatches calls; each subject has its own module.
+//! calls get `UNAVAILABLE`. While an old cluster migrates, only status and membership calls are served. This file only dispatches calls; each subject has its own module.
 
 mod absence;
 mod access;
@@ -72,7 +72,7 @@ use kotoba_rpc::{
     wire::errors::status as refused,
 };
 use kotoba_runtime::MutexExt as _;
-use tokio::{sync::Notify, time::Instant};
+use tokio::sync::Notify;
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -106,7 +106,6 @@ pub struct Serving {
     /// The history usage of this database, and of all databases.
     usage: Arc<history::usage::UsageMeter>,
     node_usage: Arc<history::usage::UsageMeter>,
-    began: Instant,
 }
 
 impl Serving {
@@ -134,7 +133,6 @@ impl Serving {
             logs,
             usage: Arc::default(),
             node_usage: Arc::default(),
-            began: Instant::now(),
         }
     }
 }
@@ -195,14 +193,21 @@ impl Services {
         self.0.opened.notify_waiters();
     }
 
-    /// Waits until the node has a cluster.
+    /// Waits until the node serves clients.
     pub(crate) async fn opened(&self) -> &Serving {
+        let serving = self.joined().await;
+        serving.router.handle.shared.migrated().await;
+        serving
+    }
+
+    /// Waits until the node has a cluster.
+    pub(crate) async fn joined(&self) -> &Serving {
         loop {
             let opened = self.0.opened.notified();
             tokio::pin!(opened);
             // Register before checking, so that no notification is lost.
             opened.as_mut().enable();
-            if let Ok(serving) = self.serving() {
+            if let Ok(serving) = self.member() {
                 return serving;
             }
             opened.await;
@@ -212,8 +217,22 @@ impl Services {
     /// The state that calls need.
     ///
     /// # Errors
-    /// While the node has no cluster.
+    /// While the node has no cluster, or the cluster migrates.
     pub fn serving(&self) -> Result<&Serving, ClusterError> {
+        let serving = self.member()?;
+        let Some(reason) = serving.migration_blocker() else { return Ok(serving) };
+        let what = format!(
+            "node {} at {} does not serve yet: it waits for {reason}",
+            self.0.node_id, self.0.address
+        );
+        Err(ClusterError::new(ErrorCode::Unavailable, what))
+    }
+
+    /// Like [`Self::serving`], for the calls that a migration needs: status, membership and consensus.
+    ///
+    /// # Errors
+    /// While the node has no cluster.
+    pub(crate) fn member(&self) -> Result<&Serving, ClusterError> {
         self.1.as_deref().or(self.0.serving.get()).ok_or_else(|| {
             let waiting = self.waiting_for();
             let reason = if waiting.is_empty() { "it is starting".to_owned() } else { waiting.join(", ") };

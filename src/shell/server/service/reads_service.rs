@@ -217,7 +217,7 @@ impl Services {
         if request.groups.len() > GROUPS_PER_NODE_MAX {
             return Err(errors::malformed("more groups than a node has are to be confirmed"));
         }
-        let router = &self.serving()?.router;
+        let router = &self.member()?.router;
         let mut rounds = JoinSet::new();
         for (position, &group) in request.groups.iter().enumerate() {
             let handle = router.handle.clone();

@@ -72,7 +72,7 @@ impl ReplicaRepair {
     /// The local replicas that need a replacement and are not known to have one. A damaged meta replica comes first, since the node would
     /// not learn of the other replacements without it.
     fn damaged(&self) -> Vec<(GroupId, ReplicaId)> {
-        let Ok(serving) = self.services.serving() else { return Vec::new() };
+        let Ok(serving) = self.services.member() else { return Vec::new() };
         let handle = &serving.router.handle;
         let meta = handle.meta();
         let hints = handle.shared.hints.read_locked();
@@ -94,7 +94,7 @@ impl ReplicaRepair {
 
     fn count(&mut self, group: GroupId, replica: ReplicaId) {
         self.replaced.insert(group, replica);
-        if let Ok(serving) = self.services.serving() {
+        if let Ok(serving) = self.services.member() {
             serving.router.handle.shared.metrics.replaced.inc();
         }
     }
@@ -110,7 +110,7 @@ impl ReplicaRepair {
             let request = v1::RepairReplicaRequest { node_id, partition };
             return self.services.do_repair_replica(request, None, Hop::First).await.map(drop);
         }
-        let router = &self.services.serving()?.router;
+        let router = &self.services.member()?.router;
         let (meta, own) = (router.handle.meta(), router.handle.shared.peer);
         let mut last = ClusterError::NoLeader;
         for (_, member) in meta.active().filter(|(peer, _)| *peer != own) {
@@ -134,7 +134,7 @@ impl ReplicaRepair {
         request: v1::RepairReplicaRequest,
         replica: ReplicaId,
     ) -> Result<MetaGroup, ClusterError> {
-        let router = &self.services.serving()?.router;
+        let router = &self.services.member()?.router;
         let (mut repairing, mut joining) = (client.clone(), client);
         let repair = |mut request: Request<_>| async move {
             set_meta_replica(&mut request, Some(replica));
@@ -158,7 +158,7 @@ impl ReplicaRepair {
     /// Adopts the meta state from another node. It is persisted first, so that a restart cannot mistake the new replica for the old one.
     async fn adopt(&self, meta: MetaGroup, identity: &mut Identity) -> Result<(), ClusterError> {
         identity.reset_meta_state(meta.encode())?;
-        let handle = &self.services.serving()?.router.handle;
+        let handle = &self.services.member()?.router.handle;
         if let Some(meta) = handle.shared.learn_meta(meta) {
             // A stopping node loads the persisted state at its next start.
             let _ = handle.send(Command::AdoptMeta(meta)).await;

@@ -16,7 +16,7 @@ use super::{Services, Serving, answer, refused, status::NODE_TIMEOUT};
 impl ReplicationService for Services {
     async fn get_lag(&self, _: Request<v1::GetLagRequest>) -> Result<Response<v1::GetLagResponse>, Status> {
         let lag =
-            self.current().serving().map_err(|error| refused(&error))?.local_lag().await.unwrap_or_default();
+            self.current().member().map_err(|error| refused(&error))?.local_lag().await.unwrap_or_default();
         Ok(Response::new(v1::GetLagResponse { millis: u64::try_from(lag.as_millis()).unwrap_or(u64::MAX) }))
     }
 

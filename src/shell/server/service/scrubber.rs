@@ -68,7 +68,7 @@ impl Scrubber {
         }
         let (Router { handle, reads, .. }, began) = (&*self.transactions.router, Instant::now());
         let stopping = |error| of_request(error, PartitionId(0));
-        self.transactions.databases()?.catch_up_if_used().await?;
+        Box::pin(self.transactions.databases()?.catch_up()).await?;
         // A copy never had the data that was erased in its source.
         if handle.shared.directory().get(id).is_some_and(|database| erased.0 <= database.inherited_until) {
             return Ok(());

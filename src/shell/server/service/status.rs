@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, PeerId, RoleKind};
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::handle::{
@@ -27,15 +26,13 @@ pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(800);
 /// How often startup polls for readiness.
 const READY_INTERVAL: Duration = Duration::from_millis(50);
-/// How long after its start a node waits for the first feature level to be raised.
-const FIRST_RAISE_MAX: Duration = Duration::from_secs(10);
 
 impl Services {
     pub(super) async fn do_status(
         &self,
         request: v1::StatusRequest,
     ) -> Result<Response<v1::StatusResponse>, ClusterError> {
-        let Ok(serving) = self.serving() else { return Ok(Response::new(self.starting())) };
+        let Ok(serving) = self.member() else { return Ok(Response::new(self.starting())) };
         let mut response = self.local_status(serving).await?;
         let transactions = &serving.transactions;
         let own = Some(ProjectionReport {
@@ -83,7 +80,7 @@ impl Services {
         let groups = router.handle.status().await;
         let groups = groups.map_err(|error| kotoba_node::handle::of_request(error, PartitionId(0)))?;
         let meta = router.routing.meta();
-        let queue = &self.serving()?.queue;
+        let queue = &self.member()?.queue;
         let (queued, refused) = queue.counts();
         let mut node = v1::NodeStatus {
             queued: queued as u64,
@@ -151,9 +148,9 @@ impl Services {
         })
     }
 
-    /// Whether every group has a leader that answers a read, and a new cluster has raised its feature level.
+    /// Whether every group has a leader that answers a read, and the cluster is migrated.
     pub async fn is_serving(&self) -> bool {
-        match self.serving() {
+        match self.member() {
             Ok(serving) => !serving.users.awaits_first() && readiness_blockers(serving).await.is_empty(),
             Err(_) => false,
         }
@@ -278,21 +275,8 @@ async fn groups_without_leader(serving: &Serving) -> Vec<String> {
 /// What the cluster needs before it serves.
 async fn readiness_blockers(serving: &Serving) -> Vec<String> {
     let mut waiting = groups_without_leader(serving).await;
-    waiting.extend(is_raising_first_level(serving).then(|| "its feature level to be raised".to_owned()));
+    waiting.extend(serving.migration_blocker());
     waiting
-}
-
-/// A new cluster begins at the first level, which has no Cypher, and leaving it takes all members. Until then the loss of one
-/// node would stop all statements.
-fn is_raising_first_level(serving: &Serving) -> bool {
-    let (router, offered) = (&serving.router, serving.router.peers.offered_level());
-    let is_older = |peer| {
-        router.peers.supports_level(peer, FeatureLevel::FIRST) && !router.peers.supports_level(peer, offered)
-    };
-    router.routing.level() == FeatureLevel::FIRST
-        && offered > FeatureLevel::FIRST
-        && serving.began.elapsed() < FIRST_RAISE_MAX
-        && !router.routing.meta().followers().any(is_older)
 }
 
 /// Computes each replica's lag behind its leader, if the leader's node reported its commit index.

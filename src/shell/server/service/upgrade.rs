@@ -1,16 +1,18 @@
-//! Rolling upgrades: raises the cluster's feature level once every member supports a higher one.
+//! Upgrades: raises the cluster's feature level to the highest that every member supports.
 //!
-//! 1. Each node waits until all members are connected and support the level. It then marks its data directory, so that older versions,
-//!    which cannot read the new formats, refuse to open it.
+//! 1. Each node waits until all members are connected and support a higher level. It then marks its data directory, so that older
+//!    versions, which cannot read the new formats, refuse to open it.
 //! 2. The meta group's leader checks that all nodes have done so, and commits the new level.
 //!
-//! Until then a node may be downgraded, with an empty data directory.
+//! Until then a node may be downgraded, with an empty data directory. A cluster that is older than the previous release *migrates*: it
+//! serves no client until its level has risen.
 
 use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
 use kotoba_node::{
     data_dir::identity::{Identity, format_of},
@@ -21,7 +23,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::tasks;
 use tokio::time::sleep;
 
-use super::Services;
+use super::{Services, Serving};
 
 /// The interval between checks of the members' levels.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -54,15 +56,15 @@ impl Upgrade {
 
     /// Returns when the cluster has the highest level that this node offers.
     pub(crate) async fn run(self) {
-        let (mut is_marked, mut logged) = (false, None);
+        let (mut marked, mut logged) = (None, None);
         while self.handle.shared.level() < self.hello.offered() {
             sleep(POLL_INTERVAL).await;
-            if !self.all_support() {
+            let Some(level) = self.common_level().filter(|level| *level > self.handle.shared.level()) else {
                 continue;
-            }
-            let step = if is_marked { self.raise().await } else { self.mark().await };
+            };
+            let step = if marked >= Some(level) { self.raise(level).await } else { self.mark(level).await };
             match step {
-                Ok(()) => is_marked = true,
+                Ok(()) => marked = marked.max(Some(level)),
                 Err(error) => {
                     let why = Some(error.report());
                     if why != logged {
@@ -74,14 +76,15 @@ impl Upgrade {
         }
     }
 
-    /// Whether every other member is connected and supports this node's level.
-    fn all_support(&self) -> bool {
-        let (own, level) = (self.handle.shared.peer, self.hello.offered());
-        self.handle.meta().followers().all(|peer| peer == own || self.peers.supports_level(peer, level))
+    /// The highest level that all members support. `None`: one of them is not connected.
+    fn common_level(&self) -> Option<FeatureLevel> {
+        let meta = self.handle.meta();
+        let mut others = meta.followers().filter(|peer| *peer != self.handle.shared.peer);
+        others.try_fold(self.hello.offered(), |level, peer| Some(level.min(self.peers.level_of(peer)?)))
     }
 
-    async fn mark(&self) -> Result<(), ClusterError> {
-        let (data_dir, level) = (self.data_dir.clone(), self.hello.offered());
+    async fn mark(&self, level: FeatureLevel) -> Result<(), ClusterError> {
+        let data_dir = self.data_dir.clone();
         let marked = tasks::blocking(move || Identity::mark(&data_dir, level)).await;
         marked.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
         self.hello.set_data_dir_format(format_of(level));
@@ -92,10 +95,30 @@ impl Upgrade {
         Ok(())
     }
 
-    async fn raise(&self) -> Result<(), ClusterError> {
+    async fn raise(&self, level: FeatureLevel) -> Result<(), ClusterError> {
         if self.handle.hint(GroupId::META).is_some_and(|hint| hint.leads()) {
-            self.services.raise_level(self.hello.offered()).await?;
+            self.services.raise_level(level).await?;
         }
         Ok(())
+    }
+}
+
+impl Serving {
+    /// What the migration of an old cluster waits for. `None`: the cluster is migrated.
+    pub(super) fn migration_blocker(&self) -> Option<String> {
+        let (handle, peers) = (&self.router.handle, &self.router.peers);
+        if handle.shared.is_migrated() {
+            return None;
+        }
+        let meta = handle.meta();
+        let missing =
+            meta.followers().find(|peer| *peer != handle.shared.peer && peers.level_of(*peer).is_none());
+        let rise = format!("the feature level to rise from {}", handle.shared.level());
+        Some(match missing.map(|peer| &meta.members[&peer].node) {
+            Some(node) => format!(
+                "{rise}, which needs node {node}: start it with this version, or run `kotoba-cluster member remove {node}`"
+            ),
+            None => rise,
+        })
     }
 }

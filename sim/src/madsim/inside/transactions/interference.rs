@@ -56,7 +56,7 @@ pub(super) async fn run(worker: &Worker, turn: &mut Turn, has_searches: bool) {
     let interfering = async {
         let Ok(statement) = told.await else { return };
         worker.journal().count("transactions-interfered-with");
-        let has_singles = worker.has(Feature::SingleOperations) && worker.profile.begins_with_catalogue();
+        let has_singles = worker.has(Feature::SingleOperations);
         if has_singles && worker.below(3) == 1 {
             singles::delete_node(worker).await;
         } else {

@@ -129,31 +129,28 @@ impl Workload {
             workload.enter(Phase::Faults, Injection::Faults);
             return Ok(workload);
         }
-        if swarm.has(Feature::Constraints) && profile.begins_with_catalogue() {
+        if swarm.has(Feature::Constraints) {
             // On the empty graph, creation succeeds.
             workload.spawn(1, |worker| async move {
                 schema::change(&worker, worker.begin_turn().generator.schema_constraint()).await;
             });
             workload.join().await;
         }
-        if swarm.has(Feature::Searches) && profile.begins_with_search() {
+        if swarm.has(Feature::Searches) {
             workload.spawn(1, |worker| async move { schema::create_search_indexes(&worker).await });
             workload.join().await;
         }
-        if swarm.has(Feature::HealthyRound) && profile.begins_with_transactions() {
+        if swarm.has(Feature::HealthyRound) {
             workload.spawn(swarm.workers.into(), |worker| worker.work_for(HEALTHY_OPERATIONS));
             workload.join().await;
-            if profile.begins_with_search() {
-                let workers =
-                    Arc::<[_]>::from_iter(workload.workers.iter().map(|(_, worker)| worker.clone()));
-                workload.spawn(1, |_| contention::check(Arc::clone(&workers)));
-                workload.join().await;
-            }
+            let workers = Arc::<[_]>::from_iter(workload.workers.iter().map(|(_, worker)| worker.clone()));
+            workload.spawn(1, |_| contention::check(Arc::clone(&workers)));
+            workload.join().await;
             workload.replay()?;
         }
         workload.enter(Phase::Faults, Injection::Faults);
         workload.spawn(swarm.workers.into(), |worker| worker.work(run.load.clone()));
-        if swarm.has(Feature::ChangeFeed) && profile.begins_with_search() {
+        if swarm.has(Feature::ChangeFeed) {
             workload.spawn(1, consumer::run);
         }
         Ok(workload)

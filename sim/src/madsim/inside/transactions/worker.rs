@@ -87,7 +87,7 @@ pub(super) enum Planned {
 
 impl Worker {
     pub(super) fn new(number: u8, client: Client, run: &Run, journal: &Arc<Mutex<Journal>>) -> Self {
-        let has = |feature| run.profile.swarm.has(feature) && run.profile.begins_with_search();
+        let has = |feature| run.profile.swarm.has(feature);
         let repertoire = Repertoire {
             swarm: run.dice.with(|choices| Picker(choices).below("statements", 1 << 32)),
             has_constraints: run.profile.swarm.has(Feature::Constraints),
@@ -187,22 +187,20 @@ impl Worker {
     }
 
     async fn operate(&self, turn: &mut Turn, phase: Phase) {
-        let has_catalogue = self.profile.begins_with_catalogue();
         let is_about_constraints = turn.generator.theme() == Theme::Constraints;
         if turn.id % AUDIT_EVERY == 0 {
             return self.audit(turn, 6).await;
         }
-        let may_change_schema = phase == Phase::Faults || (phase == Phase::WarmUp && has_catalogue);
+        let may_change_schema = matches!(phase, Phase::Faults | Phase::WarmUp);
         if may_change_schema && is_about_constraints && turn.generator.one_in(6) {
             return self.change_schema(turn).await;
         }
-        let has_searches = self.has(Feature::Searches) && self.profile.begins_with_search();
+        let has_searches = self.has(Feature::Searches);
         if self.has(Feature::Interference) && phase != Phase::Solo && turn.id > 3 && turn.generator.one_in(3)
         {
             return interference::run(self, turn, has_searches).await;
         }
-        // Below that feature level, single writes have neither labels nor a causal order.
-        if self.has(Feature::SingleOperations) && has_catalogue && turn.generator.one_in(2) {
+        if self.has(Feature::SingleOperations) && turn.generator.one_in(2) {
             if self.has(Feature::Constraints) && is_about_constraints && turn.generator.one_in(3) {
                 return singles::compete(self, turn).await;
             }

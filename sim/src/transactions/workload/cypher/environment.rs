@@ -192,11 +192,11 @@ impl Environment for Mailbox {
         Ok(index::definitions().into())
     }
 
-    fn entity_key(&self, has_numeric_id: bool) -> BoxFuture<'_, Result<String, ClusterError>> {
+    fn entity_key(&self) -> BoxFuture<'_, Result<String, ClusterError>> {
         let mut state = self.node.state();
         state.keys += 1;
         let id = numeric_id::claimed_range("simulation", 1).start + state.keys;
-        let key = if has_numeric_id { numeric_id::generated_key(id, [0; _]) } else { format!("key {id}") };
+        let key = numeric_id::generated_key(id, [0; _]);
         Box::pin(async { Ok(key) })
     }
 

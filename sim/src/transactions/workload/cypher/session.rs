@@ -22,7 +22,7 @@ use super::{
 use crate::transactions::{
     faults,
     history::{Kind, OperationId},
-    node::{commit::Commit, supervisor::Unlimited, upgrade},
+    node::{commit::Commit, supervisor::Unlimited},
     workload::transaction::End,
     world::World,
 };
@@ -104,7 +104,7 @@ impl<'a> Session<'a> {
                 coordinator: client.id.into(),
                 number: id as u64,
             },
-            level: client.sim.with(|world| upgrade::cluster_level(world)),
+            level: client.sim.with(|world| world.level),
             bytes_max: usize::MAX,
             batch_input_bytes_max: usize::MAX,
             sends_ids: false,
@@ -180,7 +180,7 @@ impl<'a> Session<'a> {
             if !transaction.finish(run.skips_unchanged_writes).await? {
                 return Ok(None);
             }
-            let PreparedWrites { writes, header, .. } = transaction.prepare(true).await?;
+            let PreparedWrites { writes, header, .. } = transaction.prepare().await?;
             if writes.is_empty() {
                 return Ok(None);
             }

@@ -91,7 +91,7 @@ fn import(
         ));
     }
 
-    let shape = Shape { partitions, position: POSITION, level: FeatureLevel::RELEASE_0_2 };
+    let shape = Shape { partitions, position: POSITION, level: FeatureLevel::CURRENT.partition_format() };
     let mut writer = BackupWriter::new(&spill_dir, shape);
     let (names, nodes) = sink.nodes.write(&files, shape, &mut writer, sink.edges.names_cids())?;
     let (created, dangling) = sink.edges.write(&files, names, shape, &mut writer)?;

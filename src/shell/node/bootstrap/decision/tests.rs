@@ -20,7 +20,7 @@ fn hello(name: &str, address: &str, incarnation: u8) -> PeerHello {
     PeerHello {
         public_key: None,
         challenge: crate::data_dir::node_key::Challenge([0; 32]),
-        level: FeatureLevel::FIRST,
+        level: FeatureLevel::CURRENT,
         data_dir_format: 0,
         node_id: NodeId::from(name),
         address: address.into(),
@@ -38,7 +38,12 @@ fn genesis(members: [(&str, &str, u8); 3]) -> Genesis {
         address: address.into(),
         incarnation: Incarnation([incarnation; 16]),
     };
-    Genesis { members: members.map(member).to_vec(), partition_count: 8, replication_factor: 3 }
+    Genesis {
+        members: members.map(member).to_vec(),
+        partition_count: 8,
+        replication_factor: 3,
+        level: FeatureLevel::CURRENT,
+    }
 }
 
 fn whole() -> Genesis {
@@ -102,6 +107,20 @@ fn agreeing_nodes_found_the_same_cluster() {
         let answers = others.map(|(n, a, i)| (a.to_owned(), said(hello(n, a, i)))).collect();
         assert_eq!(decide(&own, &plan, &answers), Decision::Found(whole()), "node {name}");
     }
+}
+
+#[test]
+fn a_cluster_with_a_node_of_the_previous_release_begins_at_the_first_level() {
+    let expected = Genesis { level: FeatureLevel::FIRST, ..whole() };
+    let older = PeerHello { level: FeatureLevel::OLDEST_SERVED, ..c() };
+    let held = Plan { level: FeatureLevel::OLDEST_SERVED, ..plan() };
+    for (plan, third) in [(plan(), older), (held, c())] {
+        assert_eq!(
+            decide(&own(), &plan, &answers(said(b()), said(third))),
+            Decision::Found(expected.clone())
+        );
+    }
+    assert_ne!(expected.state().unwrap().cluster_id, whole().state().unwrap().cluster_id);
 }
 
 #[test]

@@ -53,15 +53,28 @@ pub struct Genesis {
     pub partition_count: u32,
     /// Replicas a partition should have.
     pub replication_factor: u32,
+    /// The feature level of the groups' initial states.
+    pub(crate) level: FeatureLevel,
 }
 
 impl Genesis {
+    /// The founding level of a cluster whose nodes all support `common`. The previous release founds every cluster at the first level and
+    /// then raises it, so a cluster that may get a member of that release must begin there too.
+    pub(crate) fn level_for(common: FeatureLevel) -> FeatureLevel {
+        if common > FeatureLevel::OLDEST_SERVED { common } else { FeatureLevel::FIRST }
+    }
+
     /// The meta group's initial state.
     ///
     /// # Errors
     /// If the configuration is invalid.
     pub(crate) fn state(&self) -> Result<MetaState, GenesisError> {
-        MetaState::genesis(&self.members, self.partition_count, self.replication_factor)
+        let mut state = MetaState::genesis(&self.members, self.partition_count, self.replication_factor)?;
+        // Founders that disagree on the level have different initial states, so they must not take each other for members.
+        if self.level > FeatureLevel::FIRST {
+            state.cluster_id = state.cluster_id.founded_at(self.level);
+        }
+        Ok(state)
     }
 }
 
@@ -91,7 +104,7 @@ impl Membership {
     /// If the stored state is invalid.
     pub fn first_state(&self) -> Result<MetaGroup, IdentityError> {
         match &self.origin {
-            Origin::Founder => Ok(MetaGroup::new(self.genesis.state()?, FeatureLevel::FIRST)),
+            Origin::Founder => Ok(MetaGroup::new(self.genesis.state()?, self.genesis.level)),
             Origin::Joined { meta_state } => Ok(MetaGroup::decode(meta_state)?),
         }
     }
@@ -258,11 +271,8 @@ impl Identity {
             }
             Some(_) => {}
             None => {
-                let format = match membership.first_state()?.level() {
-                    // It may have been marked since it was opened.
-                    FeatureLevel::FIRST => read(&self.dir)?.0,
-                    level => format_of(level),
-                };
+                // It may have been marked since it was opened.
+                let format = read(&self.dir)?.0.max(format_of(membership.first_state()?.level()));
                 write(&self.dir, format, &self.record(Some(&membership)))?;
                 self.membership = Some(membership);
             }
@@ -358,6 +368,9 @@ struct MembershipRecord {
     partition_count: u32,
     replication_factor: u32,
     members: Vec<MemberRecord>,
+    /// Absent at the first level.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    founding_level: Option<FeatureLevel>,
     /// Base64; present if the directory has joined an existing cluster.
     meta_state: Option<String>,
 }
@@ -405,6 +418,7 @@ impl MembershipRecord {
             partition_count: genesis.partition_count,
             replication_factor: genesis.replication_factor,
             members: genesis.members.iter().map(member).collect(),
+            founding_level: (genesis.level > FeatureLevel::FIRST).then_some(genesis.level),
             meta_state: match origin {
                 Origin::Founder => None,
                 Origin::Joined { meta_state } => Some(BASE64.encode(meta_state)),
@@ -427,6 +441,7 @@ impl MembershipRecord {
                 members: self.members.into_iter().map(member).collect::<Option<_>>()?,
                 partition_count: self.partition_count,
                 replication_factor: self.replication_factor,
+                level: self.founding_level.unwrap_or_default(),
             },
             origin: match self.meta_state {
                 None => Origin::Founder,

@@ -23,7 +23,7 @@ fn genesis_with(identity: &Identity) -> Genesis {
     };
     let mut members = vec![other, own];
     members.sort_unstable();
-    Genesis { members, partition_count: 8, replication_factor: 3 }
+    Genesis { members, partition_count: 8, replication_factor: 3, level: FeatureLevel::FIRST }
 }
 
 #[test]

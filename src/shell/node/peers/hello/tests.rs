@@ -23,7 +23,12 @@ fn found(identity: &mut Identity) {
         incarnation: identity.incarnation(),
     };
     identity
-        .found(Genesis { members: vec![member], partition_count: 4, replication_factor: 1 })
+        .found(Genesis {
+            members: vec![member],
+            partition_count: 4,
+            replication_factor: 1,
+            level: FeatureLevel::FIRST,
+        })
         .expect("founds");
 }
 
@@ -112,10 +117,13 @@ fn only_registered_members_are_recognised() {
         change(&mut hello);
         assert_eq!(refused(&hello), Err(code));
     }
-    // The first release sends no feature level.
-    let released = v1::Hello { feature_level: 0, ..good.clone() };
-    assert_eq!(refused(&released), Ok(&record));
-    assert_eq!(at(FeatureLevel::CURRENT, &released), Err(ErrorCode::ProtocolVersion));
+    for (feature_level, is_admitted) in [(0, false), (9, false), (10, true)] {
+        let older = v1::Hello { feature_level, ..good.clone() };
+        assert_eq!(refused(&older), if is_admitted { Ok(&record) } else { Err(ErrorCode::ProtocolVersion) });
+        assert_eq!(at(FeatureLevel::CURRENT, &older), Err(ErrorCode::ProtocolVersion));
+        assert_eq!(check_caller(&good, &older).is_ok(), is_admitted);
+        assert!(check_caller(&v1::Hello { founding_level: 11, ..good.clone() }, &older).is_err());
+    }
     assert_eq!(at(FeatureLevel::CURRENT, &good), Ok(&record));
 }
 

@@ -12,7 +12,7 @@ use std::{
 use kotoba_base::level::FeatureLevel;
 use kotoba_graph::{self as graph, GraphMachine, watch::CachingStore};
 use kotoba_rpc::types::config::StoreTuning;
-use kotoba_store::graph_store::{FjallStore, GraphStore, StoreError, TablesOptions, TablesStore};
+use kotoba_store::graph_store::{GraphStore, StoreError, TablesOptions, TablesStore};
 use tokio::time::Instant;
 
 use super::{LIVING_SHARE, OLD, TABLES};
@@ -71,7 +71,7 @@ pub(crate) fn open(data_dir: &Path, tuning: &StoreTuning) -> Result<TablesStore,
 fn reorder(store: &TablesStore) -> Result<(), StoreError> {
     let mut old = Vec::new();
     for group in store.groups() {
-        match graph::has_legacy_layout(store, group) {
+        match graph::migrate::has_legacy_layout(store, group) {
             Ok(true) => old.push(group),
             Ok(false) | Err(StoreError::Damaged(_)) => {}
             Err(error) => return Err(error),
@@ -105,7 +105,7 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
 /// Writes the rows of an old store to a new one.
 fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), StoreError> {
     let began = Instant::now();
-    let (about, rows) = FjallStore::open_existing(old)?.into_rows();
+    let (about, rows) = kotoba_store::migrate::read_fjall(old)?;
     tracing::info!("converting the graph store to this version's format: about {about} rows");
     let (mut done, mut last_logged) = (0_usize, began);
     let rows = rows.inspect(|_| {

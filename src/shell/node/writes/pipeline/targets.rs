@@ -31,14 +31,14 @@ pub(super) struct Target {
     partition: PartitionId,
     generation: u64,
     /// The highest issued timestamp before the generation was read.
-    known: Option<Timestamp>,
+    known: Timestamp,
     /// The response, held back during the second check.
     pub(super) written: Option<ClientResponse>,
 }
 
 pub(super) struct TargetAnswer {
     checks: Vec<(u64, Cid, u64)>,
-    known: Option<Timestamp>,
+    known: Timestamp,
     generations: Result<Vec<u64>, ClusterError>,
 }
 
@@ -54,7 +54,7 @@ impl Pipeline {
         let needs_recheck = |target: &&mut Box<Target>| {
             response.change() == v1::Change::Created
                 && target.generation > 0
-                && target.known.is_some_and(|known| known.0 < response.number)
+                && target.known.0 < response.number
         };
         let Some(target) = in_flight.target.as_mut().filter(needs_recheck) else {
             return self.answer(token, response);
@@ -70,10 +70,10 @@ impl Pipeline {
             let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
             kotoba_runtime::spawn(async move {
                 let (known, targets) = (
-                    router.after().map(|known| router.reach_of(known)),
+                    router.known().stride_end(),
                     checks.iter().map(|&(_, node, timestamp)| (node, timestamp)),
                 );
-                let generations = match known.unwrap_or_default() {
+                let generations = match known {
                     Timestamp::ZERO => {
                         router.live_generations(partition, targets.map(|(node, _)| node).collect()).await
                     }
@@ -105,11 +105,7 @@ impl Pipeline {
                 );
             } else if timestamp == 0 {
                 let command = in_flight.write.command_for_target(generation);
-                in_flight.command = Some(self.router.entry(
-                    &in_flight.write,
-                    command,
-                    known.unwrap_or_default().stride_start(),
-                ));
+                in_flight.command = Some(self.router.entry(&in_flight.write, command, known.stride_start()));
                 in_flight.target =
                     Some(Box::new(Target { node, partition, generation, known, written: None }));
                 self.attempt(token);

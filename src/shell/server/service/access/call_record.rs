@@ -50,7 +50,7 @@ impl CallRecord {
                 .and_then(|name| name.to_str().ok())
                 .map_or(DEFAULT_NAME.into(), |name| format!("{name:.100}").into())
         };
-        let serving = call.extensions.get::<Services>().and_then(|services| services.serving().ok());
+        let serving = call.extensions.get::<Services>().and_then(|services| services.member().ok());
         Self {
             services: services.clone(),
             method: format!("{:.100}", call.uri.path().rsplit('/').next().unwrap_or_default()),

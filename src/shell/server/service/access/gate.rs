@@ -62,7 +62,7 @@ impl Services {
         }
         let needed = match requirement {
             Requirement::Public | Requirement::Peer => return Ok(Permit::default()),
-            Requirement::User(_) if path == STATUS && self.serving().is_err() => return Ok(Permit::default()),
+            Requirement::User(_) if path == STATUS && self.member().is_err() => return Ok(Permit::default()),
             Requirement::Join => {
                 let login = self.authenticate(call, caller).await?;
                 call.extensions.insert(login.clone());
@@ -72,7 +72,7 @@ impl Services {
             Requirement::Member => Some(Role::Admin),
         };
         let claims_membership = matches!(caller, Some(Caller::Member(_)));
-        let (login, users) = (self.authenticate(call, caller).await?, &self.serving()?.users);
+        let (login, users) = (self.authenticate(call, caller).await?, &self.member()?.users);
         if claims_membership && !login.is_anonymous() {
             call.extensions.insert(FromMember);
         } else {
@@ -93,7 +93,7 @@ impl Services {
             None => self.unpaused().await?,
         };
         call.extensions.insert(services.clone());
-        let users = &services.serving()?.users;
+        let users = &services.member()?.users;
         users.authorize(&login, needed, path.rsplit('/').next().unwrap_or(path))?;
         Ok(Permit { login, needed })
     }
@@ -104,7 +104,7 @@ impl Services {
         call: &http::request::Parts,
         caller: Option<Caller>,
     ) -> Result<Login, ClusterError> {
-        let (serving, address) = (self.serving()?, client_address(&call.extensions));
+        let (serving, address) = (self.member()?, client_address(&call.extensions));
         let is_member = |directory| {
             let meta = serving.router.routing.meta();
             meta.active().any(|(_, member)| member.incarnation == Incarnation(directory))

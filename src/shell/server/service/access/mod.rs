@@ -127,7 +127,7 @@ impl Services {
         request: &mut Request<kotoba_db_cluster_proto::v1::JoinRequest>,
     ) -> Result<(), ClusterError> {
         if request.get_ref().incarnation.is_empty() {
-            return self.serving()?.users.authorize(
+            return self.member()?.users.authorize(
                 &Permit::of(request).login,
                 Some(Role::Admin),
                 "adding a member",
@@ -135,13 +135,13 @@ impl Services {
         }
         let token = request.metadata().get(SECRET_HEADER).map(|token| token.as_bytes());
         self.0.access.authenticate_peer(request.extensions(), token)?;
-        let is_admin = self.serving()?.users.allows(&Permit::of(request).login, Some(Role::Admin));
+        let is_admin = self.member()?.users.allows(&Permit::of(request).login, Some(Role::Admin));
         // A forwarding member counts as an admin, and reports what the joining node presented.
         let is_forwarded = is_admin && Hop::of(request.metadata()) == Hop::Forwarded;
         let join = request.get_mut();
         if !is_forwarded {
             (join.is_authorized, join.challenge) =
-                (is_admin, self.serving()?.router.peers.challenge().0.to_vec().into());
+                (is_admin, self.member()?.router.peers.challenge().0.to_vec().into());
         }
         join.is_authorized |= self.0.access.requires_secret();
         Ok(())

@@ -14,8 +14,8 @@ use kotoba_rpc::{
 /// Drivers report this code without retrying, even during a routing table request.
 const INVALID_ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
 const CATEGORY: &str = "GENERIC";
-/// Precedes the timestamp of a bookmark that includes its own commit. Earlier ones have their transaction's start timestamp.
-const INCLUSIVE: &str = "c";
+/// Precedes a bookmark's commit timestamp.
+const COMMIT_PREFIX: &str = "c";
 /// Drivers add `address` themselves. `policy` and `region` choose among Neo4j's servers, which changes no result.
 const URL_KEYS: &[&str] = &["consistency", "max_staleness_ms", "zone", "address", "policy", "region"];
 const METADATA_KEYS: &[&str] = &["consistency", "max_staleness_ms", "as_of"];
@@ -46,8 +46,8 @@ pub(super) fn choose(options: QueryOptions, entries: &Map, prefix: &str) -> Resu
         .map_err(|error| refusal(&error.what()))
 }
 
-/// Adds a client's bookmarks for a cluster's database. A bookmark that may not include its commit makes a session read strong. So does one
-/// from before a restore, which a running driver keeps sending until a transaction succeeds.
+/// Adds a client's bookmarks for a cluster's database. A bookmark from before a restore makes a session read strong: a running
+/// driver keeps sending it until a transaction succeeds.
 pub(super) fn add_bookmarks(
     options: &mut QueryOptions,
     bookmarks: &[Arc<str>],
@@ -76,22 +76,14 @@ pub(super) fn add_bookmarks(
             }
             _ => return Err(foreign()),
         }
-        let inclusive = own.strip_prefix(INCLUSIVE);
-        options.after = options.after.max(inclusive.unwrap_or(own).parse().map_err(|_| foreign())?);
-        if inclusive.is_none() {
-            options.level = ReadLevel::Strong;
-        }
+        let timestamp = own.strip_prefix(COMMIT_PREFIX).and_then(|text| text.parse().ok());
+        options.after = options.after.max(timestamp.ok_or_else(foreign)?);
     }
     Ok(())
 }
 
-/// Nodes of earlier versions refuse an inclusive bookmark.
-pub(super) fn bookmark_text(
-    (cluster, database): (&str, DatabaseId),
-    bookmark: Bookmark,
-    is_inclusive: bool,
-) -> String {
-    format!("kdb:{}:{}{bookmark}", qualified_id(cluster, database), if is_inclusive { INCLUSIVE } else { "" })
+pub(super) fn bookmark_text((cluster, database): (&str, DatabaseId), bookmark: Bookmark) -> String {
+    format!("kdb:{}:{COMMIT_PREFIX}{bookmark}", qualified_id(cluster, database))
 }
 
 /// JavaScript's driver drops unknown fields of a summary, so a weak read is reported as a notification.
@@ -151,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bookmark_of_an_earlier_version_makes_a_read_strong() {
+    fn a_bookmark_of_another_database_makes_a_read_strong() {
         let add = |bookmarks: &[String]| {
             let mut options = QueryOptions::session(Bookmark::default());
             add_bookmarks(
@@ -162,15 +154,11 @@ mod tests {
             )
             .map(|()| options)
         };
-        let [new, old] = [(7, true), (5, false)]
-            .map(|(at, is_inclusive)| bookmark_text(("a", DatabaseId::DEFAULT), Bookmark(at), is_inclusive));
-        assert_eq!(add(std::slice::from_ref(&new)), Ok(QueryOptions::session(Bookmark(7))));
-        assert_eq!(
-            add(&[old, new]).map(|options| (options.level, options.after)),
-            Ok((ReadLevel::Strong, Bookmark(7)))
-        );
-        let sibling = add(&[bookmark_text(("a", DatabaseId(3)), Bookmark(9), true)]).unwrap();
+        let own = bookmark_text(("a", DatabaseId::DEFAULT), Bookmark(7));
+        assert_eq!(add(&[own]), Ok(QueryOptions::session(Bookmark(7))));
+        let sibling = add(&[bookmark_text(("a", DatabaseId(3)), Bookmark(9))]).unwrap();
         assert_eq!((sibling.level, sibling.after), (ReadLevel::Strong, Bookmark::default()));
         assert!(add(&["kdb:b:c7".to_owned()]).is_err());
+        assert!(add(&["kdb:a:7".to_owned()]).is_err(), "it has a start timestamp, as in release 0.2.0");
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_bolt::{
     Access, Credentials, Fetch, Notification, NotificationFilter, Request, RoutingTable, Run,
     TransactionOptions,
@@ -170,20 +169,20 @@ impl Requests {
             }
             Request::Run(run) => self.run(serving, login, routing, url, run).await?,
             Request::Pull(fetch) => {
-                let (rows, rest) = self.fetch(serving, fetch, Request::Pull).await?;
+                let (rows, rest) = self.fetch(fetch, Request::Pull).await?;
                 Done::Rows(rows, rest)
             }
             Request::Discard(Fetch { result, rows_max: None }) => {
                 let summary = self.session.close(result.0).await?;
-                Done::Rows(Batch::default(), self.end(serving, summary))
+                Done::Rows(Batch::default(), self.end(summary))
             }
             Request::Discard(fetch) => {
-                Done::Rows(Batch::default(), self.fetch(serving, fetch, Request::Discard).await?.1)
+                Done::Rows(Batch::default(), self.fetch(fetch, Request::Discard).await?.1)
             }
             Request::Commit => {
                 let stopwatch = Stopwatch::start(&serving.router.handle.shared, Call::BoltCommit);
                 stopwatch.stop_with(self.session.commit().await)?;
-                Done::Committed { bookmark: self.bookmark(serving) }
+                Done::Committed { bookmark: self.bookmark() }
             }
             Request::Rollback | Request::Reset => {
                 self.session.roll_back();
@@ -224,7 +223,6 @@ impl Requests {
 
     async fn fetch(
         &mut self,
-        serving: &Serving,
         Fetch { result, rows_max }: Fetch,
         continuation: fn(Fetch) -> Request,
     ) -> Result<(Batch, Rest), Error> {
@@ -232,15 +230,15 @@ impl Requests {
             rows_max.map_or(BATCH_ROWS, |most| usize::try_from(most).unwrap_or(BATCH_ROWS).min(BATCH_ROWS));
         let (batch, summary) = self.session.next(result.0, wanted).await?;
         let rest = match (summary, rows_max.map(|most| most.saturating_sub(batch.rows.len() as u64))) {
-            (Some(summary), _) => self.end(serving, summary),
+            (Some(summary), _) => self.end(summary),
             (None, Some(0)) => Rest::Pending,
             (None, rows_max) => Rest::Requested(continuation(Fetch { result, rows_max })),
         };
         Ok((batch, rest))
     }
 
-    fn end(&mut self, serving: &Serving, summary: Summary) -> Rest {
-        let (took, bookmark) = (self.opened.elapsed(), self.bookmark(serving));
+    fn end(&mut self, summary: Summary) -> Rest {
+        let (took, bookmark) = (self.opened.elapsed(), self.bookmark());
         let mut notifications =
             Vec::from_iter(self.session.freshness.as_ref().and_then(consistency::notification));
         notifications.append(&mut self.session.notifications);
@@ -297,14 +295,9 @@ impl Requests {
     }
 
     /// The bookmark of the last transaction, once that has ended.
-    fn bookmark(&self, serving: &Serving) -> Option<String> {
+    fn bookmark(&self) -> Option<String> {
         let freshness = self.session.freshness.filter(|_| !self.session.is_in_transaction())?;
-        let is_inclusive = serving.router.routing.level() >= FeatureLevel::CHANGE_ROWS;
-        Some(consistency::bookmark_text(
-            (&self.cluster_id, self.session.database.id),
-            freshness.bookmark,
-            is_inclusive,
-        ))
+        Some(consistency::bookmark_text((&self.cluster_id, self.session.database.id), freshness.bookmark))
     }
 }
 

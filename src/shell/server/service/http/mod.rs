@@ -112,7 +112,7 @@ impl Http {
             }
             Condition::Ready => return line(StatusCode::OK, "ok"),
             _ if path == LIVE_PATH => return line(StatusCode::OK, "ok"),
-            Condition::Starting => match self.services.serving() {
+            Condition::Starting => match self.services.member() {
                 Ok(_) => "not ready: it is starting".to_owned(),
                 Err(error) => format!("not ready: {}", error.what()),
             },
