@@ -270,7 +270,7 @@ async fn a_migration_serves_no_data_until_a_dead_member_is_removed() {
         .await;
         let refused = service(&cluster.nodes[0].address).scan(v1::ScanRequest::default()).await.unwrap_err();
         assert!(refused.message().contains("the feature level to rise"), "{refused}");
-        cluster.command(&["member", "remove", "n2"]).await.success();
+        cluster.command(&["member", "remove", "n2", "--replicas=2"]).await.success();
         cluster.take_node(1);
         check_migrated(&cluster, &acknowledged).await;
         cluster.finish();

@@ -11,14 +11,17 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 const PAGE: &str = include_str!("../../ARCHITECTURE.md");
 
 /// The table that begins with `heading`. A row may use the rows that its last cell names; a crate also all that those may use.
+/// Modules that share a row may use each other.
 fn table(heading: &str) -> BTreeMap<String, BTreeSet<String>> {
     let rows = PAGE.lines().skip_while(|line| !line.starts_with(heading)).skip(2);
     let mut table = BTreeMap::<String, BTreeSet<String>>::new();
     for row in rows.take_while(|line| line.starts_with('|')) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        let name = cells[1].trim_matches('`');
+        let name = cells[1].split('`').nth(1).expect("a name in backticks");
         let parent = &name[..name.find('/').map_or(0, |at| at + 1)];
-        let mut allowed = BTreeSet::from([name.to_owned()]);
+        let siblings = cells[1].split('`').skip(3).step_by(2).map(|sibling| format!("{parent}{sibling}"));
+        let layer = BTreeSet::from_iter(siblings.chain([name.to_owned()]));
+        let mut allowed = layer.clone();
         for used in cells[3].split(", ").filter(|used| *used != "–") {
             let used = format!("{parent}{used}");
             let below =
@@ -28,7 +31,7 @@ fn table(heading: &str) -> BTreeMap<String, BTreeSet<String>> {
             }
             allowed.insert(used);
         }
-        table.insert(name.to_owned(), allowed);
+        table.extend(layer.into_iter().map(|name| (name, allowed.clone())));
     }
     assert!(table.len() > 10, "the table was not found");
     table
@@ -67,7 +70,9 @@ impl Paths {
                         at += 2;
                     }
                 }
-                TokenTree::Ident(word) if word == "crate" || word == "super" => {
+                TokenTree::Ident(word)
+                    if word == "crate" || word == "super" || word == "self" && inside.is_empty() =>
+                {
                     let mut path = inside.to_vec();
                     if word == "crate" {
                         path.clear();
@@ -113,6 +118,15 @@ impl Paths {
             }
         }
     }
+}
+
+fn paths_in(file: impl AsRef<Path>, module: &[String]) -> BTreeSet<Vec<String>> {
+    let mut paths = Paths { found: BTreeSet::new() };
+    paths.read(
+        fs::read_to_string(file).expect("readable source").parse().expect("the crate compiles"),
+        module,
+    );
+    paths.found
 }
 
 /// Where the item that begins at `at` is over.
@@ -194,16 +208,16 @@ fn a_module_uses_only_what_lies_below_it() {
     for krate in BTreeSet::from_iter(modules.keys().filter_map(|name| name.split('/').next())) {
         let mut all = Vec::new();
         files(&crates()[krate].0, &[], &mut all);
+        let exports = paths_in(crates()[krate].0.join("lib.rs"), &[]);
         for (file, module) in all.into_iter().filter(|(_, module)| module != &["lib"]) {
             let Some(allowed) = modules.get(&format!("{krate}/{}", module[0])) else {
                 wrong.push(format!("{file}: no row of the table is for it"));
                 continue;
             };
-            let text = fs::read_to_string(&file).expect("readable source");
-            let mut paths = Paths { found: BTreeSet::new() };
-            paths.read(text.parse().expect("the crate compiles"), &module);
-            for path in paths.found.iter().filter(|path| !path.is_empty()) {
-                if !allowed.contains(&format!("{krate}/{}", path[0])) {
+            for path in paths_in(&file, &module).iter().filter(|path| !path.is_empty()) {
+                // An item that the crate's root re-exports belongs to the module that it comes from.
+                let origin = exports.iter().find(|export| export.last() == path.first()).unwrap_or(path);
+                if !allowed.contains(&format!("{krate}/{}", origin[0])) {
                     wrong.push(format!("{file} may not use {}", path.join("::")));
                 }
             }

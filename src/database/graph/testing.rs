@@ -15,9 +15,9 @@ use kotoba_store::graph_store::{
     Batch, GraphStore, KeyRange, MemoryStore, Order, ReadView, StoreError, Visitor,
 };
 
-use super::{
+use crate::{
     Cid, Command, Effect, Generation, GraphMachine, GraphOperation, Operation, OperationDetails, Outcome,
-    Receipt, RequestId, RoutingKey, Value, digest, routing_key,
+    Receipt, RequestId, RoutingKey, Value, routing_key, state::digest,
 };
 
 pub const GROUP: GroupId = GroupId(7);

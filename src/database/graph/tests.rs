@@ -27,7 +27,12 @@ use kotoba_consensus::raft::{GroupId, Index, Position, Term};
 use kotoba_store::graph_store::{GraphStore, MemoryStore};
 use proptest::prelude::*;
 
-use super::{testing::*, *};
+use super::{
+    model::dag_cbor,
+    state::{content, index, keys, layout, level, rows},
+    testing::*,
+    *,
+};
 
 /// The feature level of release 0.1, and those since.
 pub(crate) const LEVELS: [FeatureLevel; 3] =

@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
-use super::{
+use crate::{
     binder::{BoundStatement, bind},
-    context::Context,
-    error::Error,
     executor::{Run, run_over},
-    meter::Meter,
-    monitor::Monitor,
+    model::{
+        context::Context,
+        error::Error,
+        meter::Meter,
+        monitor::Monitor,
+        pool::Pool,
+        stack,
+        value::{Map, Node, Value},
+    },
     parser,
     plan::{Operator, Plan, properties_read},
-    pool::Pool,
     procedures::Procedures,
-    stack,
-    value::{Map, Node, Value},
 };
 
 /// Operators over nodes that do not read the graph: filters, projections, a limit, partial aggregates. A fragment may be applied to any
@@ -50,7 +52,7 @@ impl Fragment {
     ///
     /// If they are invalid Cypher, read the graph, or could return more rows than they get.
     pub fn parse(text: &str, parameters: Map) -> Result<Self, Error> {
-        let tree = parser::parse(&format!("UNWIND $nodes AS n {text}"))?;
+        let tree = parser::parse(&format!("UNWIND $nodes AS n {text}"), crate::Procedures::built_in_columns)?;
         stack::with_levels(tree.levels, move || {
             Self::new(text, &bind(&tree, Procedures::built_in())?, parameters)
         })

@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use crate::{Analyzer, Error, Map, Notification, SearchKind, Severity, Similarity, Value, excerpt, show};
+use crate::{
+    Analyzer, Error, Map, Notification, SearchKind, Severity, Similarity, Value, model::excerpt::excerpt,
+    show,
+};
 
 const DIMENSIONS_MAX: u16 = 4096;
 

@@ -6,14 +6,16 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    eval::equal,
-    graph::{
-        Direction, Expansion, Failure, GraphAdministration, GraphHost, GraphReads, GraphSchema, GraphWrites,
-        Hop, Index, NodeFilter, Page, Schema, SchemaChange,
+use crate::{
+    graph::{GraphAdministration, GraphHost, GraphReads, GraphSchema, GraphWrites, Schema},
+    model::{
+        compare::equal,
+        error::Failure,
+        requests::{Direction, Expansion, Hop, NodeFilter, Page},
+        schema::{Index, SchemaChange},
+        search_index::SearchIndex,
+        value::{Map, Node, NodeId, Relationship, RelationshipId},
     },
-    search::SearchIndex,
-    value::{Map, Node, NodeId, Relationship, RelationshipId},
 };
 
 /// Items of one page: few enough that tests exercise paging.

@@ -5,9 +5,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use super::{
+use crate::{
     binder::BoundStatement,
-    graph::{Counted, Schema},
+    graph::Schema,
+    model::requests::Counted,
     plan::{
         Annotation, Operator, Plan, Planner, ProjectionPlan, SlotSet, count_rows, find_reachability,
         find_unread, narrow, plan_for_projection, push_down, use_sorted_scans,
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_cached_plan_is_invalidated_when_its_inputs_change() {
-        let tree = parser::parse("MATCH (a:A)-[:R]->(b:B) RETURN a, b").unwrap();
+        let tree = parser::parse("MATCH (a:A)-[:R]->(b:B) RETURN a, b", |_| Vec::new()).unwrap();
         let (bound, latest) = (bind(&tree, &Procedures::default()).unwrap(), Latest::default());
         let plan = |finds_any_value, count, is_spread| {
             let schema = Schema { finds_any_value, ..Schema::default() };

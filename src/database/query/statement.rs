@@ -4,25 +4,27 @@ use std::{cell::Cell, collections::VecDeque, future::poll_fn, sync::Arc};
 
 use kotoba_base::limits::STATEMENT_BYTES_MAX;
 
-use super::{
-    binder::{BoundStatement, bind},
-    context::Context,
+use crate::{
+    binder::{BoundStatement, bind, checks::Checks},
     effect::{Effect, operators},
-    error::Error,
     eval::evaluate,
     executor::{ExecutionContext, Pipeline, Row, Run, rows_bytes},
-    graph::{Counted, Graph},
-    meter::{MemoryReservation, Meter},
-    notification::{Checks, Notification},
-    parser::{self, ast::Mode},
+    graph::Graph,
+    model::{
+        context::Context,
+        error::Error,
+        meter::{MemoryReservation, Meter},
+        notification::Notification,
+        requests::Counted,
+        stack,
+        users::Privilege,
+        value::{Map, Value},
+    },
+    parser::{self, ast::Mode, show::TERMINATE},
     plan::{Benefit, Operator, Statistics, describe, estimate_rows},
     planned::{Latest, Planned, PlannerContext},
     procedures::Procedures,
-    stack,
     summary::{Kind, Summary},
-    transactions::TERMINATE,
-    users::Privilege,
-    value::{Map, Value},
 };
 
 /// Encoded bytes of the rows after which [`Cursor::next_batch`] returns.
@@ -88,7 +90,7 @@ impl Statement {
             return Err(Error::syntax("", 0, message).locate(text));
         }
         let parse = || {
-            let tree = parser::parse(text)?;
+            let tree = parser::parse(text, crate::Procedures::built_in_columns)?;
             stack::with_levels(tree.levels, move || {
                 if let Some(name) = tree.database.as_ref().filter(|name| !has_database(&name.text)) {
                     let message = format!("There is no database {}: the only one is neo4j", name.text);

@@ -69,7 +69,7 @@ fn indexes_are_used() {
     ] {
         let (rows, summary) = run(&mut graph, &format!("PROFILE {text}")).unwrap();
         let mut found: Vec<_> = rows.into_iter().map(|mut row| row.remove(0)).collect();
-        found.sort_by(super::eval::order);
+        found.sort_by(crate::model::compare::order);
         let names: Vec<_> = names.into_iter().map(|name| Value::String(name.into())).collect();
         assert_eq!(found, names, "{text}");
         let plan = summary.plan.unwrap();

@@ -2,19 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{
-    error::Error,
+use crate::{
     graph::DynGraph,
-    temporal,
-    value::{self, DateTime, Map, Value, Zone},
+    model::{
+        error::Error,
+        temporal,
+        value::{self, DateTime, Map, Value, Zone},
+    },
+    parser::show::{SHOW, TERMINATE},
 };
-
-/// The procedures behind the two commands.
-pub(super) const SHOW: &str = "dbms.transactions.show";
-pub(super) const TERMINATE: &str = "dbms.transactions.terminate";
-
-/// `SHOW TRANSACTIONS` without `YIELD` returns this many of its columns.
-pub(super) const DEFAULT_COLUMNS: usize = 10;
 
 /// An open transaction, as [`GraphAdministration::transactions`](crate::GraphAdministration::transactions) reports it.
 #[derive(Clone, Debug, Default, PartialEq)]

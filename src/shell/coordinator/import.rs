@@ -10,7 +10,8 @@ use kotoba_graph::{
     Block, Cid, RequestId,
     commit::Preamble,
     import::{BATCH_BLOCKS_MAX, BATCH_BYTES_MAX, BLOCK_BYTES_MAX, ImportEntry},
-    single::{UNDECIDED, check_marks},
+    read::target::UNDECIDED,
+    single::check_marks,
 };
 use kotoba_node::writes::Session;
 use kotoba_placement::{PartitionId, partition_of};
@@ -117,7 +118,7 @@ impl TransactionManager {
         }
     }
 
-    /// The [generation](kotoba_graph::single::target_generation_at) of each target, with one request to each partition.
+    /// The [generation](kotoba_graph::read::target::target_generation_at) of each target, with one request to each partition.
     async fn generations(&self, targets: Vec<(Target, Timestamp)>) -> Result<Vec<u64>, ClusterError> {
         let mut by_partition = BTreeMap::<PartitionId, Vec<(Cid, u64)>>::new();
         targets.iter().for_each(|(target, at)| {

@@ -6,7 +6,7 @@ use std::{path::Path, sync::Arc};
 
 use futures_util::future::join;
 use kotoba_base::InsertAll as _;
-use kotoba_graph::watch::CachingStore;
+use kotoba_graph::cache::CachingStore;
 use kotoba_host::replicas::ReplicaSet;
 use kotoba_placement::{Incarnation, MetaGroup, MetaState, health::Detector};
 use kotoba_rpc::{

@@ -6,11 +6,11 @@ use kotoba_db_cluster::{
     FeatureLevel,
     graph::{
         self, Effect, GraphMachine,
+        cache::{CachedTable, CachingStore},
         mvcc::{Quota, ReadOp, ReadRequest, ReadResponse, Until, look},
         single::Report,
         snapshot,
         transaction::{Answer, ReadScope, transaction_leftovers},
-        watch::{CachedTable, CachingStore},
     },
     raft::{GroupId, Index, Position, Term},
     storage::graph_store::StoreError,

@@ -3,7 +3,7 @@
 use kotoba_db_cluster::{
     graph::{
         Cid, Generation, read,
-        single::{UNDECIDED, target_generation_at},
+        read::target::{UNDECIDED, target_generation_at},
         transaction::ReadScope,
     },
     txn::{Record, Timestamp},

@@ -8,12 +8,14 @@ use kotoba_store::graph_store::StoreError;
 use kotoba_txn::{Outcome, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::Horizon;
 use crate::{
-    command::{self, KIND_HISTORY, RequestId},
-    machine::Applying,
-    session::Request,
-    transaction::{RowKey, exactly, fingerprint},
+    apply::Applying,
+    model::command::{self, KIND_HISTORY, RequestId},
+    state::{
+        horizon::Horizon,
+        session::Request,
+        transaction::{RowKey, exactly, fingerprint},
+    },
 };
 
 /// An entry of a partition's log that removes history.
@@ -69,36 +71,5 @@ impl HistoryEntry {
         };
         (is_sound && !client_id.is_empty())
             .then(|| (Request::new(client_id, request_id, acked_below, fingerprint(body)), entry))
-    }
-}
-
-impl Applying<'_> {
-    pub(crate) fn change_history(&mut self, entry: HistoryEntry) -> Result<Outcome, StoreError> {
-        let (HistoryEntry::Collect(timestamp)
-        | HistoryEntry::Fence(timestamp)
-        | HistoryEntry::Erase { after: timestamp, .. }
-        | HistoryEntry::Purge { after: timestamp, .. }) = entry;
-        self.raise_clock(timestamp)?;
-        let before = self.horizon.clone();
-        let outcome = match entry {
-            HistoryEntry::Collect(_) if self.is_pinned()? => Outcome::Done,
-            HistoryEntry::Purge { .. } if self.is_pinned()? => Outcome::Refused,
-            HistoryEntry::Collect(horizon) => self.collect(horizon)?,
-            HistoryEntry::Erase { places, keeps_current, .. } => self.erase(&places, keeps_current)?,
-            HistoryEntry::Fence(_) | HistoryEntry::Purge { .. } if !self.has_commit_ids() => Outcome::Refused,
-            HistoryEntry::Fence(fence) => {
-                self.horizon.fence = self.horizon.fence.max(fence);
-                Outcome::Done
-            }
-            HistoryEntry::Purge { horizon, below, places, .. } => self.purge(&places, horizon, below)?,
-        };
-        if *self.horizon != before {
-            self.save_horizon()?;
-        }
-        Ok(outcome)
-    }
-
-    pub(crate) fn save_horizon(&mut self) -> Result<(), StoreError> {
-        self.overlay.replace(&Horizon::key(self.group), &self.horizon.encode())
     }
 }

@@ -15,8 +15,9 @@ use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    changes,
-    mvcc::{Found, HistoryQuery, Identity, ReadOp, ReadResponse, VersionChange},
+    model::block::Identity,
+    read::mvcc::{Found, HistoryQuery, ReadOp, ReadResponse, VersionChange},
+    state::changes,
 };
 
 /// Change rows in a stream's first page. Each further page doubles that, up to its share of [`BUFFERED_ROWS`].

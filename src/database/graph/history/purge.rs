@@ -15,17 +15,21 @@ use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
 use kotoba_txn::{Outcome, Timestamp};
 
-use super::{HistoryEntry, Horizon};
 use crate::{
     Cid, Kind, NodeBlock,
-    changes::ChangeRow,
-    cursor::Cursor,
-    level,
-    machine::Applying,
-    mvcc::{Found, HistoryQuery, Identity, reader::MvccReader},
-    rows::{self, ENDED},
-    stored::Stored,
-    transaction::RowKey,
+    apply::Applying,
+    history::HistoryEntry,
+    model::block::Identity,
+    read::mvcc::{Found, HistoryQuery, reader::MvccReader},
+    state::{
+        changes::ChangeRow,
+        cursor::Cursor,
+        horizon::Horizon,
+        level,
+        rows::{self, ENDED},
+        stored::Stored,
+        transaction::RowKey,
+    },
 };
 
 /// Deleted nodes that one step examines.
@@ -110,39 +114,6 @@ impl Purge {
     pub fn tombstones_entry(self, after: Timestamp) -> Option<HistoryEntry> {
         let Self { below, tombstones: places, .. } = self;
         (!places.is_empty()).then_some(HistoryEntry::Purge { after, horizon: below, below, places })
-    }
-}
-
-impl Applying<'_> {
-    /// Removes entities with one version below a timestamp. The outcome is `Refused` if one of them has to stay for now.
-    pub(super) fn purge(
-        &mut self,
-        places: &[RowKey],
-        horizon: Timestamp,
-        below: Timestamp,
-    ) -> Result<Outcome, StoreError> {
-        let mut outcome = Outcome::Done;
-        for place in places {
-            let Some(mut entity) = self.current(place)? else { continue };
-            let (identity, kind, when) = (entity.identity, entity.head.kind(), entity.head.when());
-            if when.timestamp >= Some(below)
-                || kind == Kind::Node && !entity.head.deleted
-                || self.stored_change_key(ChangeRow { identity, kind, when, predecessor: None }).is_some()
-                || self.holder_of(&entity.key)?.is_some()
-                || !self.superseded(&entity, Index(u64::MAX))?.is_empty()
-            {
-                outcome = Outcome::Refused;
-                continue;
-            }
-            if entity.head.version.is_none() {
-                let key =
-                    NodeBlock::key_of(&entity.block).map_err(|_| StoreError::Damaged("a first block"))?;
-                entity.head.key = key.map(str::to_owned);
-            }
-            self.remove_entity(&entity)?;
-            self.horizon.oldest = self.horizon.oldest.max(horizon);
-        }
-        Ok(outcome)
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use kotoba_consensus::raft::GroupId;
 use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 
-use crate::rows::{self, CHANGE, HISTORY, RETIRED, SHARED, VERSION};
+use crate::state::rows::{self, CHANGE, HISTORY, RETIRED, SHARED, VERSION};
 
 /// The bytes that one step reads.
 const STEP_BYTES: u64 = 1 << 20;

@@ -7,10 +7,13 @@ use kotoba_store::graph_store::{ReadView, StoreError};
 
 use super::rows::{FIRST, FLAG_DELETED, FLAG_EDGE, HEAD, IN, OUT, VERSION};
 use crate::{
-    Block, Cid, content,
-    digest::counts,
-    rows::{self, FarEnd, VersionItem, key, label_part},
-    stored::Stored,
+    Block, Cid,
+    state::{
+        content,
+        digest::counts,
+        rows::{self, FarEnd, VersionItem, key, label_part},
+        stored::Stored,
+    },
 };
 
 /// The rows that release 0.1 would have for a partition at feature level 1.

@@ -12,9 +12,12 @@ use kotoba_store::graph_store::{Batch, GraphStore, ReadView, StoreError, clear_p
 
 pub(crate) use self::rows::{convert, is_item, staging_group, version_index};
 use crate::{
-    Applied, applied, keys,
-    layout::{self, State},
-    rows::{CHANGE, ENDED, NODE, OUT, key},
+    Applied, applied,
+    state::{
+        keys,
+        layout::{self, State},
+        rows::{CHANGE, ENDED, NODE, OUT, key},
+    },
 };
 
 /// Whether a group's graph is in the layout of release 0.1. It can be read once [`crate::GraphMachine::open`] has converted it.

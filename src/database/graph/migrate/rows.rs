@@ -5,11 +5,14 @@ use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_store::graph_store::{Batch, GraphStore, KeyRange, ReadView, StoreError, clear_prefix};
 
 use crate::{
-    Block, Cid, Generation, Kind, content,
-    cursor::Cursor,
-    digest::{counts, row_sum},
-    rows::{self, COUNTERS, LEVEL, SESSION, When, group_prefix},
-    stored::{Builder, decode_storable},
+    Block, Cid, Generation, Kind,
+    state::{
+        content,
+        cursor::Cursor,
+        digest::{counts, row_sum},
+        rows::{self, COUNTERS, LEVEL, SESSION, When, group_prefix},
+        stored::{Builder, decode_storable},
+    },
 };
 
 /// First blocks by identity.

@@ -3,7 +3,7 @@
 use ipld_core::ipld::Ipld;
 
 use super::*;
-use crate::{
+use crate::model::{
     dag_cbor::{Reader, Writer},
     value::canonical_properties,
 };
@@ -190,7 +190,7 @@ fn checking_a_block_accepts_exactly_what_decoding_it_does() {
         for end in place..=block.len().min(place + 5) {
             let changed = [&block[..place], &[byte], &block[end..]].concat();
             assert_eq!(
-                crate::stored::decode_storable(&changed).is_ok(),
+                crate::state::stored::decode_storable(&changed).is_ok(),
                 crate::Block::decode(&changed).is_ok(),
                 "{changed:x?}"
             );

@@ -3,7 +3,6 @@
 use kotoba_store::graph_store::{Batch, StoreError};
 
 use super::{snapshots::busy_bench, *};
-use crate::{migrate, rows::Applied};
 
 /// A store as that release would have left it, with rows that were changed before.
 fn old_store(bench: &Bench, change: impl FnOnce(&mut BTreeMap<Vec<u8>, Bytes>)) -> MemoryStore {

@@ -5,7 +5,7 @@ use std::io::Cursor;
 use kotoba_base::level::FeatureLevel;
 
 use super::*;
-use crate::snapshot::{check, export, import, inspect};
+use crate::transfer::snapshot::{check, export, import, inspect};
 
 const SECOND: FeatureLevel = FeatureLevel::CURRENT;
 

@@ -132,7 +132,10 @@ fn golden_state() {
     bench.ok(create_edge(a, "knows", b, 1));
     assert!(bench.run(GraphOperation::DeleteNode { cid: edge }).is_err());
     bench.ok(GraphOperation::DeleteNode { cid: b });
-    assert_eq!(format!("{:032x}", bench.machine.digest()), "8d59aca6df50603fbaa3259c38eb6ff2");
+    assert_eq!(format!("{:032x}", bench.machine.digest()), "c87bd3d4344b7bdf5014678bbc0f71b3");
+    let old = migrate::fixture::old_rows(&bench.store, GROUP).unwrap();
+    let sum = old.iter().map(|(key, row)| digest::row_sum(key, row)).fold(0, u128::wrapping_add);
+    assert_eq!(format!("{sum:032x}"), "8d59aca6df50603fbaa3259c38eb6ff2", "the digest of release 0.1");
     bench.check_digest();
 }
 

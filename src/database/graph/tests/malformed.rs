@@ -4,10 +4,9 @@ use std::{io::Cursor, ops::ControlFlow};
 
 use super::*;
 use crate::{
-    digest::full_digest,
-    layout::State,
     migrate::fixture::old_rows,
-    snapshot::{ImportError, export, import},
+    state::{digest::full_digest, layout::State},
+    transfer::snapshot::{ImportError, export, import},
 };
 
 /// A decoded snapshot. Keys include the group.

@@ -225,11 +225,10 @@ fn a_search_does_no_lookups_for_rows_that_do_not_match() {
     };
     let name = Value::from("77");
     let found = reads(&|view| by_property(view, GROUP, "name", &name, &all()).unwrap().items.len());
-    // The level is looked up, once.
-    assert_eq!(found, (1, 1, 2));
+    assert_eq!(found, (1, 0, 2));
     // The ended generations are scanned alongside the edges.
     let found = reads(&|view| read::live_of_kind(view, GROUP, None, &all()).unwrap().items.len());
-    assert_eq!(found, (999, 1, 3));
+    assert_eq!(found, (999, 0, 3));
     // The count does not depend on the node's degree.
     let of_node = |view: &Counted| out_edges(view, GROUP, nodes[7], None, &all()).unwrap().items.len();
     assert_eq!(reads(&of_node), (1, 1, 1));

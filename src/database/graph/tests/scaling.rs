@@ -10,8 +10,11 @@ use kotoba_txn::{Attempt, Holder, Timestamp};
 
 use super::*;
 use crate::{
-    mvcc::{Filter, ReadOp, ReadRequest, Until, brief, look},
-    transaction::{Entry, RowKey, Write, entry_bytes},
+    read::mvcc::{Filter, ReadOp, ReadRequest, Until, look},
+    state::{
+        index::brief,
+        transaction::{Entry, RowKey, Write, entry_bytes},
+    },
 };
 
 /// A store or view that counts the rows read from it.
@@ -161,15 +164,19 @@ fn validating_a_read_skips_the_transactions_own_locks() {
         lock(&mut bench, WRITER, 1..nodes);
         lock(&mut bench, other, 0..1);
         let store = Counting(bench.store, Arc::default());
-        let watched = crate::watch::CachingStore::new(store.clone());
+        let watched = crate::cache::CachingStore::new(store.clone());
         assert_eq!(
-            watched.look(GROUP, &seek(&[]).borrowed(), crate::mvcc::Quota::UNLIMITED).unwrap().met.len(),
+            watched
+                .look(GROUP, &seek(&[]).borrowed(), crate::read::mvcc::Quota::UNLIMITED)
+                .unwrap()
+                .met
+                .len(),
             2
         );
         store.take_count();
         let validation = ReadRequest { ignored: vec![WRITER.attempt], ..seek(&[]) };
         assert_eq!(
-            watched.look(GROUP, &validation.borrowed(), crate::mvcc::Quota::UNLIMITED).unwrap().met,
+            watched.look(GROUP, &validation.borrowed(), crate::read::mvcc::Quota::UNLIMITED).unwrap().met,
             [other]
         );
         store.take_count()

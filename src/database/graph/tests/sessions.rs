@@ -6,7 +6,7 @@ use kotoba_store::graph_store::{Batch, GraphStore as _};
 use super::*;
 use crate::{
     read::history,
-    session::{CLIENTS_MAX, Counters, FORGOTTEN_ENTRIES},
+    state::session::{CLIENTS_MAX, Counters, FORGOTTEN_ENTRIES},
 };
 
 fn versions(bench: &Bench, cid: Cid) -> usize {

@@ -6,8 +6,8 @@ use kotoba_store::graph_store::{Batch, ReadView, StoreError};
 
 use super::*;
 use crate::{
-    digest::{commit_rows, full_digest, state_rows},
-    snapshot::{ImportError, export, import},
+    state::digest::{commit_rows, full_digest, state_rows},
+    transfer::snapshot::{ImportError, export, import},
 };
 
 pub(super) fn busy_bench(level: FeatureLevel) -> Bench {
@@ -40,7 +40,7 @@ fn import_and_compare(level: FeatureLevel) {
     assert!(bytes.len() > 130_000, "several frames");
     let mut other = Bench::new();
     other.ok(create_node("something else"));
-    let neighbour = crate::rows::key(GroupId(GROUP.0 + 1), rows::NODE, &[b"neighbour"]);
+    let neighbour = crate::state::rows::key(GroupId(GROUP.0 + 1), rows::NODE, &[b"neighbour"]);
     let mut batch = Batch::new();
     batch.put(neighbour.clone(), Bytes::from_static(b"stays"));
     other.store.commit(batch).unwrap();
@@ -171,7 +171,7 @@ fn a_failed_commit_leaves_the_batch_out() {
 #[test]
 fn rows_of_another_state_machine_travel_too() {
     let (store, other, meta) = (MemoryStore::new(), MemoryStore::new(), GroupId::META);
-    let key = |name: &[u8]| crate::rows::key(meta, 0x40, &[name]);
+    let key = |name: &[u8]| crate::state::rows::key(meta, 0x40, &[name]);
     for (index, changes) in [(1, [("a", Some("1")), ("b", Some("2"))]), (2, [("a", Some("3")), ("b", None)])]
     {
         let mut batch = Batch::new();
@@ -203,7 +203,7 @@ fn compare_page_by_page(level: FeatureLevel) {
     assert_eq!(all.len() as u64, count);
     let mut paged = Vec::new();
     loop {
-        let after = paged.last().map(|row: &crate::digest::StateRow| row.key.clone());
+        let after = paged.last().map(|row: &crate::state::digest::StateRow| row.key.clone());
         let page = state_rows(&bench.store, GROUP, after.as_deref(), 100).unwrap();
         let done = page.len() < 100;
         paged.extend(page);

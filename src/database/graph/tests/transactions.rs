@@ -11,10 +11,9 @@ use kotoba_txn::{Attempt, Holder, Outcome as Done, Timestamp};
 
 use super::*;
 use crate::{
-    mvcc::reader::MvccReader,
-    read::entity,
-    snapshot::{export, import},
-    transaction::{Answer, Entry, RowKey, Seen, Write, entry_bytes},
+    read::{entity, mvcc::reader::MvccReader},
+    state::transaction::{Answer, Entry, RowKey, Seen, Write, entry_bytes},
+    transfer::snapshot::{export, import},
 };
 
 const HERE: GroupId = GROUP;
@@ -114,7 +113,7 @@ fn a_replica_is_complete_up_to_its_clock_or_its_oldest_lock() {
         (Entry::Finish { attempt: attempt(8), decision: None }, 13),
     ] {
         partition.enter(&entry);
-        let found = crate::cut::complete_below(&partition.bench.store, GROUP).unwrap();
+        let found = crate::read::closed::complete_below(&partition.bench.store, GROUP).unwrap();
         assert_eq!(found, Timestamp(below), "after {entry:?}");
     }
 }
@@ -173,7 +172,7 @@ fn operations_of_clients_wait_for_a_node_that_is_being_created() {
 
 #[test]
 fn a_single_read_reports_the_locks_that_affect_it() {
-    use crate::transaction::{ReadScope, holders_of};
+    use crate::state::transaction::{ReadScope, holders_of};
     let mut partition = Partition::new();
     let [changed, deleted] = ["a", "b"].map(|name| partition.bench.ok(create_node(name)).cid);
     let edge = partition.bench.ok(create_edge(deleted, "l", changed, 1)).cid;

@@ -6,9 +6,12 @@ use kotoba_txn::{Attempt, Holder, Timestamp};
 
 use super::*;
 use crate::{
-    mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, brief, look},
-    transaction::{Entry, Left, RowKey, Write, entry_bytes, transaction_leftovers},
-    watch::{CacheLoad, CachedTable, CachingStore},
+    cache::{CacheLoad, CachedTable, CachingStore},
+    read::mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, look},
+    state::{
+        index::brief,
+        transaction::{Entry, Left, RowKey, Write, entry_bytes, transaction_leftovers},
+    },
 };
 
 const NODES: u8 = 3;
@@ -197,7 +200,7 @@ fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
         expected.push((timestamp, history.plain(&questions[0], timestamp).found));
     }
     assert_eq!(expected.iter().map(|(_, found)| found.len()).max(), Some(7));
-    assert!(!rows_of(&history.store).keys().any(|key| crate::rows::is_of_index(key)));
+    assert!(!rows_of(&history.store).keys().any(|key| crate::state::rows::is_of_index(key)));
     for (timestamp, expected) in expected.iter().rev() {
         questions.iter().for_each(|question| {
             assert_eq!(found(&history, question, *timestamp), *expected, "at {timestamp}");

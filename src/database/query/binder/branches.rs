@@ -2,14 +2,11 @@
 //!
 //! Where such an operand has a subquery, its operators go into an [`Operator::Conditional`].
 
-use super::{
-    super::{
-        error::Error,
-        parser::ast::{Comparison, Expression},
-        plan::{Expr, Operator, Plan},
-        value::Value,
-    },
-    Binder, Type,
+use crate::{
+    binder::{Binder, Type},
+    model::{error::Error, value::Value},
+    parser::ast::{Comparison, Expression},
+    plan::{Expr, Operator, Plan},
 };
 
 /// An expression, after the operators that it needs.

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use super::super::error::Error;
+use crate::model::error::Error;
 
 const UNITS_MAX: usize = 600_000_000;
 /// Binding an expression or a column.

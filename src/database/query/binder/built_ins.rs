@@ -41,7 +41,9 @@ impl Binder<'_> {
 
     /// Binds a built-in expression, which sees only some named values.
     pub(super) fn expand(&mut self, text: &str, values: Vec<(&str, Expr)>) -> Result<Expr, Error> {
-        let Body::Query(query) = parser::parse(&format!("RETURN {text}"))?.body else {
+        let Body::Query(query) =
+            parser::parse(&format!("RETURN {text}"), crate::Procedures::built_in_columns)?.body
+        else {
             unreachable!("it is a query")
         };
         let ClauseKind::Return(projection) = &query.parts[0][0].kind else {

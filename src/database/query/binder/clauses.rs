@@ -2,17 +2,16 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    super::{
-        error::Error,
-        eval::Kind,
-        parser::ast::{self, Clause, ClauseKind, Expression, ExpressionKind, Name, Projection, RemoveItem},
-        plan::{Assignment, Expr, Names, Operator, RowOrder, SetItem, Slot},
-        value::Value,
+use crate::{
+    binder::{
+        Binder, Type,
+        patterns::{NewNames, already_bound, type_conflict},
+        scope::Variable,
     },
-    Binder, Type,
-    patterns::{NewNames, already_bound, type_conflict},
-    scope::Variable,
+    eval::Kind,
+    model::{error::Error, value::Value},
+    parser::ast::{self, Clause, ClauseKind, Expression, ExpressionKind, Name, Projection, RemoveItem},
+    plan::{Assignment, Expr, Names, Operator, RowOrder, SetItem, Slot},
 };
 
 impl Binder<'_> {

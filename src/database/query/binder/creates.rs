@@ -2,18 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    super::{
-        error::Error,
-        eval::Kind,
-        graph::Direction,
-        parser::ast::{Expression, ExpressionKind, Labels, NodePattern, Pattern, RelationshipPattern},
-        plan::{Creation, Expr, NewLabels, Operator, PatternPath, Plan, Segment, Slot, live_slots},
+use crate::{
+    binder::{
+        Binder, Type,
+        budget::VARIABLE_UNITS,
+        patterns::{already_bound, type_conflict},
+        slots_read,
     },
-    Binder, Type,
-    budget::VARIABLE_UNITS,
-    patterns::{already_bound, type_conflict},
-    slots_read,
+    eval::Kind,
+    model::{error::Error, requests::Direction},
+    parser::ast::{Expression, ExpressionKind, Labels, NodePattern, Pattern, RelationshipPattern},
+    plan::{Creation, Expr, NewLabels, Operator, PatternPath, Plan, Segment, Slot, live_slots},
 };
 
 /// The clause that creates a pattern.

@@ -2,20 +2,16 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
-        error::Error,
-        eval::{AggregateKind, Kind, function, functions::Implementation},
-        parser::ast::{Expression, ExpressionKind, MapItem, Name, Quantifier},
-        plan::{Expr, Operator, ProjectedEntry},
-        procedures::is_internal,
-        value::Value,
+use crate::{
+    binder::{
+        Binder, Type, budget::EXPRESSION_UNITS, numeric_ids::is_id, patterns::is_endpoint,
+        subqueries::unless_null,
     },
-    Binder, Type,
-    budget::EXPRESSION_UNITS,
-    numeric_ids::is_id,
-    patterns::is_endpoint,
-    subqueries::unless_null,
+    eval::{AggregateKind, Kind, function, functions::Implementation},
+    model::{error::Error, value::Value},
+    parser::ast::{Expression, ExpressionKind, MapItem, Name, Quantifier},
+    plan::{Expr, Operator, ProjectedEntry},
+    procedures::is_internal,
 };
 
 impl Binder<'_> {

@@ -4,19 +4,19 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{
-    super::{
-        error::Error,
-        eval::{Aggregate, AggregateKind, Kind},
-        parser::ast::{Expression, ExpressionKind},
-        plan::{Expr, Plan, Slot},
+use crate::{
+    binder::{
+        Binder, Type,
+        budget::VARIABLE_UNITS,
+        expressions::is_aggregate,
+        patterns::{ambiguous, needs_operators, undefined},
+        scope::{Scope, Variable},
+        slots_read,
     },
-    Binder, Type,
-    budget::VARIABLE_UNITS,
-    expressions::is_aggregate,
-    patterns::{ambiguous, needs_operators, undefined},
-    scope::{Scope, Variable},
-    slots_read,
+    eval::{Aggregate, AggregateKind, Kind},
+    model::error::Error,
+    parser::ast::{Expression, ExpressionKind},
+    plan::{Expr, Plan, Slot},
 };
 
 /// The scope after an aggregation or `DISTINCT`.

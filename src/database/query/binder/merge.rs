@@ -6,20 +6,14 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    super::{
-        error::Error,
-        graph::Direction,
-        parser::ast,
-        plan::{
-            Creation, Expr, Merge, Names, Operator, Pattern, PatternNode, PatternRelationship, Plan,
-            Properties, RowOrder, Slot,
-        },
-        value::Value,
+use crate::{
+    binder::{Binder, creates::Purpose, labels::seek_by_dynamic_label},
+    model::{error::Error, requests::Direction, value::Value},
+    parser::ast,
+    plan::{
+        Creation, Expr, Merge, Names, Operator, Pattern, PatternNode, PatternRelationship, Plan, Properties,
+        RowOrder, Slot,
     },
-    Binder,
-    creates::Purpose,
-    labels::seek_by_dynamic_label,
 };
 
 impl Binder<'_> {

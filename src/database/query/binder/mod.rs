@@ -8,6 +8,7 @@ mod budget;
 mod built_ins;
 mod call_subqueries;
 mod calls;
+pub(crate) mod checks;
 mod clauses;
 mod creates;
 mod expressions;
@@ -40,18 +41,18 @@ use self::{
     scope::{Scope, Type},
     usage::Usage,
 };
-use super::{
+use crate::{
     effect::{Effect, operators},
-    error::Error,
-    notification::Findings,
+    model::{
+        databases::DatabaseCommand,
+        error::Error,
+        notification::Findings,
+        schema_command::SchemaCommand,
+        users::{Operand, Privilege, UserCommand},
+    },
     parser::ast::{Body, Expression, Query, Statement},
     plan::{Benefit, Expr, Names, Operator, Plan, Slot, keep_row_order, live_slots, order_pages},
     procedures::Procedures,
-    schema_command::SchemaCommand,
-};
-use crate::{
-    databases::DatabaseCommand,
-    users::{Operand, Privilege, UserCommand},
 };
 
 /// A nested plan uses as much stack as this many levels of an expression.

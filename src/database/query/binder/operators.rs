@@ -2,16 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
-        error::Error,
-        eval::Kind,
-        notification::NameKind,
-        parser::ast::{Arithmetic, Expression, ExpressionKind},
-        plan::Expr,
-        value::Value,
-    },
-    Binder, Type,
+use crate::{
+    binder::{Binder, Type},
+    eval::Kind,
+    model::{error::Error, notification::NameKind, value::Value},
+    parser::ast::{Arithmetic, Expression, ExpressionKind},
+    plan::Expr,
 };
 
 const BOOLEAN: Type = Type::of(Kind::BOOLEAN);

@@ -5,23 +5,22 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    super::{
-        error::Error,
-        eval::Kind,
-        notification::NameKind,
-        parser::ast::{self, Comparison, Expression, ExpressionKind, Labels, Name, Quantifier},
-        plan::{
-            Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, Slot,
-            StepSubquery, SubqueryCondition,
-        },
+use crate::{
+    binder::{
+        Binder, Type,
+        branches::Operand,
+        budget::{RANK_UNITS, VARIABLE_UNITS},
+        labels::seek_by_dynamic_label,
+        numeric_ids::is_id,
+        slots_read,
     },
-    Binder, Type,
-    branches::Operand,
-    budget::{RANK_UNITS, VARIABLE_UNITS},
-    labels::seek_by_dynamic_label,
-    numeric_ids::is_id,
-    slots_read,
+    eval::Kind,
+    model::{error::Error, notification::NameKind},
+    parser::ast::{self, Comparison, Expression, ExpressionKind, Labels, Name, Quantifier},
+    plan::{
+        Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, Slot, StepSubquery,
+        SubqueryCondition,
+    },
 };
 
 /// Whether a pattern may introduce variables.

@@ -8,20 +8,19 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    super::{
-        error::Error,
-        eval::Kind,
-        parser::ast::{Expression, ExpressionKind, MapItem, Name, Projection, SortItem},
-        plan::{Expr, Names, Operator, SortKey, limit_search, saturating_sum},
-        value::Value,
+use crate::{
+    binder::{
+        Binder, Type,
+        budget::{EXPRESSION_UNITS, VARIABLE_UNITS},
+        expressions::is_aggregate,
+        grouping::Grouping,
+        patterns::needs_operators,
+        scope::{Scope, Variable},
     },
-    Binder, Type,
-    budget::{EXPRESSION_UNITS, VARIABLE_UNITS},
-    expressions::is_aggregate,
-    grouping::Grouping,
-    patterns::needs_operators,
-    scope::{Scope, Variable},
+    eval::Kind,
+    model::{error::Error, value::Value},
+    parser::ast::{Expression, ExpressionKind, MapItem, Name, Projection, SortItem},
+    plan::{Expr, Names, Operator, SortKey, limit_search, saturating_sum},
 };
 
 /// A column's name and expression. A variable that `*` passes on has no expression.

@@ -5,10 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use super::super::{
+use crate::{
     eval::Kind,
+    model::value::Value,
     plan::{Names, Slot},
-    value::Value,
 };
 
 /// The static type of an expression.

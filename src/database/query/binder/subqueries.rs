@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
-        error::Error,
-        eval::Kind,
-        parser::ast::{Expression, Name, Pattern, Query, Shortest, SubqueryKind},
-        plan::{Expr, Names, Operator, Rollup, Slot},
-        value::Value,
+use crate::{
+    binder::{
+        Binder, Type,
+        branches::Operand,
+        grouping::Grouping,
+        patterns::{NewNames, undefined},
+        scope::Variable,
     },
-    Binder, Type,
-    branches::Operand,
-    grouping::Grouping,
-    patterns::{NewNames, undefined},
-    scope::Variable,
+    eval::Kind,
+    model::{error::Error, value::Value},
+    parser::ast::{Expression, Name, Pattern, Query, Shortest, SubqueryKind},
+    plan::{Expr, Names, Operator, Rollup, Slot},
 };
 
 impl Binder<'_> {

@@ -9,7 +9,7 @@ use std::{
 use super::clauses::{are_simultaneous, named_target};
 use crate::{
     NameKind,
-    notification::{Findings, NAMES_MAX, NameUse},
+    model::notification::{Findings, NAMES_MAX, NameUse},
     parser::ast::{Expression, ExpressionKind, Labels, SetItem},
     plan::Pattern,
 };

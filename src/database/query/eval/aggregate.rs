@@ -2,16 +2,18 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use super::{
-    super::{
+use crate::{
+    eval::arithmetic::apply,
+    model::value::to_float,
+    model::{
+        compare::order,
         error::Error,
         meter::{MemoryReservation, Meter},
-        parser::ast::Arithmetic,
-        plan::Expr,
+        text,
         value::Value,
     },
-    arithmetic::{apply, to_float},
-    order, text,
+    parser::ast::Arithmetic,
+    plan::Expr,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

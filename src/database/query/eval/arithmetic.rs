@@ -2,18 +2,12 @@
 
 use std::borrow::Cow;
 
-use super::{
-    super::{error::Error, meter::Meter, parser::ast::Arithmetic, temporal, value::Value},
-    ListBuilder, bounds, text,
+use crate::{
+    eval::{ListBuilder, bounds},
+    model::value::to_float,
+    model::{error::Error, meter::Meter, temporal, text, value::Value},
+    parser::ast::Arithmetic,
 };
-
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "a float has fewer digits than an integer: that is what floats are"
-)]
-pub(super) fn to_float(integer: i64) -> f64 {
-    integer as f64
-}
 
 pub(crate) fn apply(operator: Arithmetic, left: Value, right: Value, meter: &Meter) -> Result<Value, Error> {
     match (&left, &right) {
@@ -63,7 +57,7 @@ fn integers(operator: Arithmetic, a: i64, b: i64) -> Result<Value, Error> {
     result.map(Value::Integer).ok_or_else(|| overflow(&format!("The result for {a} and {b}")))
 }
 
-pub(super) fn overflow(what: &str) -> Error {
+pub(crate) fn overflow(what: &str) -> Error {
     let message = format!("{what} is too large for an integer: use toFloat()");
     Error::run(Error::ARITHMETIC, "IntegerOverflow", message)
 }
@@ -109,7 +103,7 @@ fn add(left: Value, right: Value, meter: &Meter) -> Result<Value, Error> {
     }
 }
 
-pub(super) fn negate(value: Value, meter: &Meter) -> Result<Value, Error> {
+pub(crate) fn negate(value: Value, meter: &Meter) -> Result<Value, Error> {
     match value {
         Value::Integer(number) => {
             number.checked_neg().map(Value::Integer).ok_or_else(|| overflow(&format!("-({number})")))
@@ -121,7 +115,7 @@ pub(super) fn negate(value: Value, meter: &Meter) -> Result<Value, Error> {
     }
 }
 
-pub(super) fn plus(value: Value) -> Result<Value, Error> {
+pub(crate) fn plus(value: Value) -> Result<Value, Error> {
     match value {
         Value::Integer(_) | Value::Float(_) | Value::Duration(_) | Value::Null => Ok(value),
         other => Err(Error::type_mismatch(format!("{} is no number", text::kind_name(&other)))),

@@ -4,22 +4,22 @@ use std::cell::Cell;
 
 use kotoba_base::limits::{EXPRESSION_BYTES_MAX, EXPRESSION_ITEMS_MAX};
 
-use super::super::{error::Error, meter::Meter, value::Value};
+use crate::model::{error::Error, meter::Meter, value::Value};
 
 /// The nested loops over lists that are running.
 #[derive(Debug, Default)]
-pub(super) struct Loops {
+pub(crate) struct Loops {
     depth: Cell<usize>,
     /// Since the outermost one began.
     items: Cell<usize>,
 }
 
 /// One of them, until it is dropped.
-pub(super) struct Loop<'a>(&'a Loops);
+pub(crate) struct Loop<'a>(&'a Loops);
 
 impl Loops {
     /// Begins a loop. Without a monitor nothing could cancel it, so its length is bounded.
-    pub(super) fn enter(&self, items: usize, meter: &Meter) -> Result<Loop<'_>, Error> {
+    pub(crate) fn enter(&self, items: usize, meter: &Meter) -> Result<Loop<'_>, Error> {
         self.items.set(items.saturating_add(if self.depth.get() == 0 { 0 } else { self.items.get() }));
         if self.items.get() > EXPRESSION_ITEMS_MAX && meter.monitor().is_none() {
             let message = format!(
@@ -39,7 +39,7 @@ impl Drop for Loop<'_> {
 }
 
 /// Builds a text of about this length, if the limits allow it.
-pub(super) fn build_text(
+pub(crate) fn build_text(
     maker: &str,
     bytes: usize,
     meter: &Meter,

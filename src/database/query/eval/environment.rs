@@ -11,13 +11,13 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 
-use super::super::{
+use super::Overlay;
+use crate::model::{
     context::Context,
     error::Error,
     meter::{Meter, node_bytes},
     value::{Map, Node, NodeId, Value},
 };
-use super::Overlay;
 
 /// The last bytes of the identity of an entity that is in no graph.
 const VIRTUAL: &[u8; 8] = b"virtual.";
@@ -34,8 +34,8 @@ pub(crate) struct Environment<'a> {
 /// State that is kept between evaluations.
 #[derive(Debug, Default)]
 pub(crate) struct Memo {
-    pub(super) loops: super::bounds::Loops,
-    pub(super) lists: super::membership::ListIndexes,
+    pub(crate) loops: super::bounds::Loops,
+    pub(crate) lists: super::membership::ListIndexes,
     pub(crate) has_failed_speculation: Cell<bool>,
     draws: Cell<u64>,
     secure_generator: RefCell<Option<Box<ChaCha20Rng>>>,
@@ -70,7 +70,7 @@ impl<'a> Environment<'a> {
     }
 
     /// The same, for a caller that reads only a property that the statement names.
-    pub(super) fn named_properties<'v>(&self, entity: &'v Value) -> Result<&'v Map, Error>
+    pub(crate) fn named_properties<'v>(&self, entity: &'v Value) -> Result<&'v Map, Error>
     where
         'a: 'v,
     {
@@ -82,7 +82,7 @@ impl<'a> Environment<'a> {
             other => {
                 let message = format!(
                     "Nodes, relationships and maps have properties, {} has none",
-                    super::kind_name(other)
+                    crate::model::text::kind_name(other)
                 );
                 Err(Error::type_mismatch(message))
             }

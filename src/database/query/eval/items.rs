@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{error::Error, plan::Expr, value::Value},
-    Environment, Values, all, evaluate, kind_name,
+use crate::{
+    eval::{Environment, Values, all, evaluate},
+    model::{error::Error, text::kind_name, value::Value},
+    plan::Expr,
 };
 
 /// The remaining items of a list.
@@ -51,7 +52,7 @@ impl Items {
     }
 
     /// The items of `range()` with these arguments.
-    pub(super) fn range(arguments: &[Value]) -> Result<Self, Error> {
+    pub(crate) fn range(arguments: &[Value]) -> Result<Self, Error> {
         let mut numbers = [0, 0, 1];
         for (number, argument) in numbers.iter_mut().zip(arguments) {
             let Value::Integer(found) = argument else {

@@ -2,10 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{Environment, Values, evaluate, kind_name};
-use crate::{Error, Value, parser::ast::LabelExpression, plan::Expr};
+use crate::{
+    Error, Value,
+    eval::{Environment, Values, evaluate},
+    model::text::kind_name,
+    parser::ast::LabelExpression,
+    plan::Expr,
+};
 
-pub(super) fn has_labels(
+pub(crate) fn has_labels(
     value: &Value,
     labels: &LabelExpression,
     env: &Environment<'_>,
@@ -31,7 +36,7 @@ pub(super) fn has_labels(
     }
 }
 
-pub(super) fn has_dynamic_labels(
+pub(crate) fn has_dynamic_labels(
     entity: &Expr,
     names: &Expr,
     is_any: bool,

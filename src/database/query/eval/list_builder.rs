@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::super::{
+use crate::model::{
     error::Error,
     meter::{BYTES_PER_UNIT, Meter, ScopedReservation, Size, VALUE_BYTES},
     value::Value,

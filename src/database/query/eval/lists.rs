@@ -2,17 +2,14 @@
 
 use std::ops::ControlFlow;
 
-use super::{
-    super::{
-        error::Error,
-        parser::ast::Quantifier,
-        plan::{Expr, Slot},
-        value::Value,
-    },
-    Environment, Items, ListBuilder, Values, arithmetic, choose, evaluate, put, text, truth, truth_value,
+use crate::{
+    eval::{Environment, Items, ListBuilder, Values, arithmetic, choose, evaluate, put, truth, truth_value},
+    model::{error::Error, text, value::Value},
+    parser::ast::Quantifier,
+    plan::{Expr, Slot},
 };
 
-pub(super) fn literal(items: &[Expr], row: &mut Values, env: &Environment<'_>) -> Result<Value, Error> {
+pub(crate) fn literal(items: &[Expr], row: &mut Values, env: &Environment<'_>) -> Result<Value, Error> {
     let mut list = ListBuilder::new(items.len(), "A list", env.meter)?;
     for item in items {
         list.push(evaluate(item, row, env)?)?;
@@ -25,7 +22,7 @@ fn place(index: i64, length: usize) -> i128 {
     i128::from(index) + if index < 0 { length as i128 } else { 0 }
 }
 
-pub(super) fn index(list: &Value, index: &Value, env: &Environment<'_>) -> Result<Value, Error> {
+pub(crate) fn index(list: &Value, index: &Value, env: &Environment<'_>) -> Result<Value, Error> {
     match (list, index) {
         (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
         (Value::List(items), Value::Integer(index)) => {
@@ -50,7 +47,7 @@ pub(super) fn index(list: &Value, index: &Value, env: &Environment<'_>) -> Resul
     }
 }
 
-pub(super) fn slice(
+pub(crate) fn slice(
     list: &Value,
     from: Option<&Value>,
     to: Option<&Value>,
@@ -87,7 +84,7 @@ pub(super) fn slice(
     })
 }
 
-pub(super) fn comprehension(
+pub(crate) fn comprehension(
     slot: Slot,
     list: &Expr,
     condition: Option<&Expr>,
@@ -109,7 +106,7 @@ pub(super) fn comprehension(
     results.finish()
 }
 
-pub(super) fn quantifier(
+pub(crate) fn quantifier(
     kind: Quantifier,
     slot: Slot,
     list: &Expr,
@@ -147,7 +144,7 @@ pub(super) fn quantifier(
     })))
 }
 
-pub(super) fn reduce(
+pub(crate) fn reduce(
     (accumulator, start): (Slot, &Expr),
     (slot, list): (Slot, &Expr),
     step: &Expr,

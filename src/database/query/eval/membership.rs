@@ -7,9 +7,14 @@ use std::{
 
 use kotoba_base::hashed::HashSet;
 
-use super::{
-    super::{error::Error, meter::Meter, value::Value},
-    Environment, Same, equal, truth_value,
+use crate::{
+    eval::{Environment, truth_value},
+    model::{
+        compare::{Same, equal},
+        error::Error,
+        meter::Meter,
+        value::Value,
+    },
 };
 
 /// Shorter lists are scanned.
@@ -23,7 +28,7 @@ const ITEM_BYTES: usize = 2 * size_of::<Same>();
 
 /// The long lists that were searched last, the latest at the end.
 #[derive(Debug, Default)]
-pub(super) struct ListIndexes(RefCell<Vec<ListIndex>>);
+pub(crate) struct ListIndexes(RefCell<Vec<ListIndex>>);
 
 #[derive(Debug)]
 struct ListIndex {
@@ -33,7 +38,7 @@ struct ListIndex {
     bytes: usize,
 }
 
-pub(super) fn contains(item: &Value, list: &Value, env: &Environment<'_>) -> Result<Value, Error> {
+pub(crate) fn contains(item: &Value, list: &Value, env: &Environment<'_>) -> Result<Value, Error> {
     let items = match list {
         Value::Null => return Ok(Value::Null),
         Value::List(items) => items,

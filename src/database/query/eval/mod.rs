@@ -3,7 +3,7 @@
 mod aggregate;
 mod arithmetic;
 mod bounds;
-mod compare;
+pub(crate) mod comparison;
 mod environment;
 pub(super) mod functions;
 mod items;
@@ -13,37 +13,32 @@ mod lists;
 mod membership;
 mod overlay;
 mod regex;
-mod text;
-mod value_type;
 
 use std::sync::Arc;
 
-pub use self::compare::equal;
-pub(super) use self::text::to_text;
 pub(crate) use self::{
     aggregate::{Accumulator, Aggregate, AggregateKind},
     arithmetic::apply as apply_arithmetic,
-    compare::{hash_value, holds, order, type_rank},
+    comparison::{holds, test as test_text},
     environment::{Environment, Memo},
     functions::{Function, Kind, function},
     items::Items,
     labels::{label_names, matches_labels},
     list_builder::ListBuilder,
     overlay::Overlay,
-    text::{kind_name, test as test_text, truncate},
-    value_type::{TypeUnion, ValueType},
 };
-pub use self::{
-    compare::{Key, Same},
-    text::show,
-};
-use super::{
-    error::Error,
-    excerpt::excerpt,
+use crate::{
+    model::{
+        compare::{equal, order},
+        error::Error,
+        excerpt::excerpt,
+        temporal,
+        text::{self, kind_name},
+        value::{Map, Value},
+        value_type,
+    },
     parser::ast::Comparison,
     plan::{Expr, ProjectedEntry, Slot},
-    temporal,
-    value::{Map, Value},
 };
 
 /// The values of a row, by slot.
@@ -103,7 +98,7 @@ pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> 
             let left = evaluate(left, row, env)?;
             let right = evaluate(right, row, env)?;
             env.meter.tick(env.meter.cost(&left) + env.meter.cost(&right))?;
-            text::test(*test, &left, &right, env)
+            test_text(*test, &left, &right, env)
         }
         Expr::In(item, list) => {
             let item = evaluate(item, row, env)?;
@@ -211,7 +206,7 @@ fn comparison(
     for (operator, operand) in rest {
         let right = evaluate(operand, row, env)?;
         env.meter.tick_comparison(&left, &right)?;
-        match compare::holds(*operator, &left, &right) {
+        match holds(*operator, &left, &right) {
             Some(false) => return Ok(Value::Boolean(false)),
             Some(true) => {}
             None => is_known = false,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kotoba_base::hashed::{HashMap, HashSet};
 
-use super::super::{
+use crate::model::{
     error::Error,
     meter::{Meter, shallow_bytes},
     value::{Map, Node, NodeId, Path, Relationship, RelationshipId, Value},

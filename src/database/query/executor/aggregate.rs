@@ -14,8 +14,8 @@ use super::{
     vector::Evaluator,
 };
 use crate::{
-    error::Error,
     eval::{Aggregate, AggregateKind},
+    model::error::Error,
     plan::Expr,
 };
 

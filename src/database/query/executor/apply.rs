@@ -1,13 +1,10 @@
 //! Correlated joins: OPTIONAL MATCH, a CALL { } that only reads, a MATCH that keeps its input's order, and UNION.
 
-use super::{
-    super::{
-        error::Error,
-        eval::put,
-        plan::{Names, Operator, Plan, RowOrder, Slot},
-        value::Value,
-    },
-    DynContext, Output, Pipeline, Row, Run, Stage, State, arguments, memory,
+use crate::{
+    eval::put,
+    executor::{DynContext, Output, Pipeline, Row, Run, Stage, State, arguments, memory},
+    model::{error::Error, value::Value},
+    plan::{Names, Operator, Plan, RowOrder, Slot},
 };
 
 /// Bytes of results that are buffered to restore their order, and the part of the statement's limit that they may take.

@@ -6,11 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{Row, memory::estimate};
 use crate::{
-    error::Error,
-    meter::{MemoryReservation, Meter, VALUE_BYTES},
+    model::{
+        error::Error,
+        meter::{MemoryReservation, Meter, VALUE_BYTES},
+        schema::EntityKind,
+        value::Value,
+    },
     plan::{Slot, SlotSet},
-    projection::{DenseId, EntityKind, NO_ID},
-    value::Value,
+    projection::{DenseId, NO_ID},
 };
 
 /// Some rows, by slot. An operator gives a slot either always as [`Column::Entities`] or never, except where it is all null.

@@ -2,25 +2,27 @@
 
 use std::{cell::Cell, collections::BTreeSet, future::poll_fn, mem::replace, sync::Arc, task::Poll};
 
-use super::{
-    super::{
+use crate::{
+    eval::{Environment, Memo, Overlay},
+    executor::{
+        BATCH, STEP_WORK,
+        delete::PendingDeletes,
+        entities::Entities,
+        projected::{JoinTables, ReadLog},
+        set::Watch,
+    },
+    graph::{DynGraph, Schema},
+    model::{
         context::Context,
         error::Error,
-        eval::{Environment, Memo, Overlay},
-        graph::{DynGraph, Schema},
         meter::{MemoryReservation, Meter},
         notification::{NOTIFICATIONS_MAX, Notification},
-        plan::{Annotation, Operator},
-        projection::Projection,
-        summary::Counters,
         temporary::TemporaryFiles,
         value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
     },
-    BATCH, STEP_WORK,
-    delete::PendingDeletes,
-    entities::Entities,
-    projected::{JoinTables, ReadLog},
-    set::Watch,
+    plan::{Annotation, Operator},
+    projection::Projection,
+    summary::Counters,
 };
 
 /// Values in one batch of rows: wide rows go in smaller batches.

@@ -2,17 +2,16 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    super::{
+use crate::{
+    eval::{Values, evaluate, put},
+    executor::{DynContext, Output, STEP_WORK, Stage, rows::bind_path, set::check_storable},
+    model::{
         error::Error,
-        eval::{Values, evaluate, kind_name, put},
         meter::VALUE_BYTES,
-        plan::{Creation, Expr},
+        text::kind_name,
         value::{Map, Node, Value},
     },
-    DynContext, Output, STEP_WORK, Stage,
-    rows::bind_path,
-    set::check_storable,
+    plan::{Creation, Expr},
 };
 
 impl Stage {

@@ -5,16 +5,16 @@
 
 use std::{collections::BTreeSet, mem::take};
 
-use super::{
-    super::{
+use crate::{
+    eval::evaluate,
+    executor::{BATCH, DynContext, Output, ROW_WORK, Run, STEP_WORK, Stage, context::EntityIds},
+    model::{
         error::Error,
-        eval::{evaluate, kind_name},
-        graph::{Direction, Expansion, Hop, NodeFilter},
-        plan::{Expr, Operator, Plan},
+        requests::{Direction, Expansion, Hop, NodeFilter},
+        text::kind_name,
         value::{Map, Node, NodeId, Value},
     },
-    BATCH, DynContext, Output, ROW_WORK, Run, STEP_WORK, Stage,
-    context::EntityIds,
+    plan::{Expr, Operator, Plan},
 };
 
 const NAME: &str = "DELETE";

@@ -9,7 +9,7 @@ use super::{
     ordering::SortOrder,
     sorter::Sorter,
 };
-use crate::{error::Error, plan::Slot};
+use crate::{model::error::Error, plan::Slot};
 
 #[derive(Debug)]
 pub(super) struct Deduplicator {

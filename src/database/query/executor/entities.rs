@@ -6,11 +6,14 @@ use kotoba_base::hashed::HashMap;
 
 use super::{DynContext, Halt, Run, batch::Column};
 use crate::{
-    error::Error,
-    eval::kind_name,
-    meter::{BYTES_PER_UNIT, MemoryReservation},
-    projection::{Cell, DenseId, EntityKind, NO_ID, Projection},
-    value::Value,
+    model::{
+        error::Error,
+        meter::{BYTES_PER_UNIT, MemoryReservation},
+        schema::EntityKind,
+        text::kind_name,
+        value::Value,
+    },
+    projection::{Cell, DenseId, NO_ID, Projection},
 };
 
 /// Units of work for building an entity from columns.

@@ -4,19 +4,22 @@ use std::sync::Arc;
 
 use kotoba_base::hashed::HashMap;
 
-use super::{
-    super::{
+use crate::{
+    eval::{Environment, Values, evaluate, put, truth},
+    executor::{
+        DynContext, Output, Row, Stage, State,
+        memory::hops_bytes,
+        scan::{no_relationship, node_filter, with},
+    },
+    model::{
+        compare::equal,
         error::Error,
-        eval::{Environment, Values, equal, evaluate, kind_name, put, truth},
-        graph::{Direction, Expansion, Hop, NodeFilter},
-        plan::{Expand, Expr, Slot},
+        requests::{Direction, Expansion, Hop, NodeFilter, Page},
+        text::kind_name,
         value::{Node, NodeId, Relationship, Value},
     },
-    DynContext, Output, Row, Stage, State,
-    memory::hops_bytes,
-    scan::{no_relationship, node_filter, with},
+    plan::{Expand, Expr, Slot},
 };
-use crate::graph::Page;
 
 /// Nodes that a hop remembers to have reached. Others come again, which is only slower.
 const REACHED_MAX: usize = 100_000;

@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
+use crate::{
+    eval::{Values, evaluate, put},
+    executor::{DynContext, Halt, Output, Row, Run, Stage, State, batch::Batch, inbox::Inbox},
+    fragment::{Fragment, Scanned},
+    model::{
         error::Error,
-        eval::{Values, evaluate, put},
-        fragment::{Fragment, Scanned},
-        plan::{Gather, Plan},
         value::{Node, Value},
     },
-    DynContext, Halt, Output, Row, Run, Stage, State,
-    batch::Batch,
-    inbox::Inbox,
+    plan::{Gather, Plan},
 };
 
 #[derive(Debug)]

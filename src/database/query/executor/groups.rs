@@ -8,9 +8,8 @@ use super::{
     sorter::Sorter,
 };
 use crate::{
-    error::Error,
     eval::{Accumulator, Aggregate, AggregateKind},
-    meter::MemoryReservation,
+    model::{error::Error, meter::MemoryReservation},
 };
 
 pub(super) const NAME: &str = "Aggregation";

@@ -6,18 +6,19 @@ use std::{collections::VecDeque, mem::take, sync::Arc};
 
 use kotoba_base::hashed::HashSet;
 
-use super::{
-    super::{
+use crate::{
+    eval::{Overlay, put},
+    executor::{
+        BATCH, DynContext, Output, Pipeline, Row, Run, STEP_WORK, Stage, State, arguments,
+        context::EntityIds, rows::row_count,
+    },
+    model::{
         error::Error,
-        eval::{Overlay, put},
         meter::{MemoryReservation, Meter, node_bytes, relationship_bytes},
-        parser::ast::OnError,
-        plan::{Batches, Consumer, Slot},
         value::Value,
     },
-    BATCH, DynContext, Output, Pipeline, Row, Run, STEP_WORK, Stage, State, arguments,
-    context::EntityIds,
-    rows::row_count,
+    parser::ast::OnError,
+    plan::{Batches, Consumer, Slot},
 };
 
 const NAME: &str = "CALL { } IN TRANSACTIONS";

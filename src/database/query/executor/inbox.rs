@@ -8,7 +8,7 @@ use super::{
     entities::Detail,
     memory,
 };
-use crate::{
+use crate::model::{
     error::Error,
     meter::{IN_TRANSIT, MemoryReservation, Meter, TIME_SLICE},
 };

@@ -10,11 +10,14 @@ use kotoba_base::hashed::{Fixed, HashMap};
 
 use super::batch::Column;
 use crate::{
-    error::Error,
-    eval::{hash_value, order, truncate},
-    meter::{MemoryReservation, Meter, VALUE_BYTES, container_address},
+    model::{
+        compare::{hash_value, order},
+        error::Error,
+        meter::{MemoryReservation, Meter, VALUE_BYTES, container_address},
+        text::truncate,
+        value::Value,
+    },
     projection::NO_ID,
-    value::Value,
 };
 
 /// The cost from which a value is recognised by its address. Equal values have equal costs.

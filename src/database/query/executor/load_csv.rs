@@ -5,7 +5,8 @@ use std::{mem::take, sync::Arc};
 use super::{DynContext, Output, ROW_WORK, Row, Stage, State, scan::with};
 use crate::{
     CsvReader, Error, Failure, Value,
-    eval::{evaluate, kind_name, put},
+    eval::{evaluate, put},
+    model::text::kind_name,
     plan::LoadCsv,
 };
 

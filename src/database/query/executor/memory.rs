@@ -1,12 +1,12 @@
 //! The memory of rows and pages that operators pass on.
 
-use super::{
-    super::{
+use crate::{
+    executor::Row,
+    model::{
         error::Error,
-        graph::Hop,
         meter::{MemoryReservation, Meter, VALUE_BYTES, node_bytes, relationship_bytes},
+        requests::Hop,
     },
-    Row,
 };
 
 /// Above this an estimate is replaced by a count, so that one large sample does not refuse a statement.

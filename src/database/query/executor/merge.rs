@@ -2,18 +2,20 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{
-    super::{
+use crate::{
+    eval::{Environment, Values, all, evaluate, put},
+    executor::{
+        DynContext, Output, Pipeline, Row, STEP_WORK, Stage, arguments, context::EntityIds, rows::bind_path,
+        set::Watch,
+    },
+    model::{
+        compare::{Key, equal, order},
         error::Error,
-        eval::{Environment, Key, Values, all, equal, evaluate, order, put, show},
         meter::MemoryReservation,
-        plan::{Creation, Merge},
+        text::show,
         value::Value,
     },
-    DynContext, Output, Pipeline, Row, STEP_WORK, Stage, arguments,
-    context::EntityIds,
-    rows::bind_path,
-    set::Watch,
+    plan::{Creation, Merge},
 };
 
 const NAME: &str = "MERGE";

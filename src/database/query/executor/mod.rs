@@ -66,13 +66,15 @@ pub(crate) use self::{
     nested::{NestedCursor, NestedStatement},
     pipeline::Pipeline,
 };
-use super::{
-    error::Error,
+use crate::{
     eval::Values,
-    meter::{MemoryReservation, Meter},
+    model::{
+        error::Error,
+        meter::{MemoryReservation, Meter},
+        value::NodeId,
+    },
     plan::{Annotation, Operator},
     search::TextCursor,
-    value::NodeId,
 };
 
 /// Rows that stages pass on at a time, and nodes in one graph request.

@@ -8,12 +8,14 @@ use super::{DynContext, Pipeline, Run};
 use crate::{
     Benefit, Effect, Error, Map, Pool, Privilege, Statement, Value,
     binder::BoundStatement,
-    excerpt,
-    meter::{MemoryReservation, Meter},
+    model::{
+        excerpt::excerpt,
+        meter::{MemoryReservation, Meter},
+        stack,
+    },
     plan::Operator,
     planned::{Latest, Planned, PlannerContext},
     procedures::{handler::Rows, values::failed},
-    stack,
 };
 
 const NAME: &str = "A statement inside a procedure";

@@ -10,7 +10,8 @@ use super::{
 };
 use crate::{
     Direction, EntityKind, EntityRef, Error, Expansion, IndexKey, NodeFilter, Read, Value,
-    eval::{Items, evaluate, kind_name, put},
+    eval::{Items, evaluate, put},
+    model::text::kind_name,
     plan::{Expr, Slot},
     procedures::values::as_integer,
     projection::{DenseId, NO_ID, Projection},

@@ -7,11 +7,8 @@ use super::{
     batch::{Batch, Column},
 };
 use crate::{
-    error::Error,
-    eval::order,
-    meter::container_address,
-    projection::{DenseId, EntityKind, NO_ID},
-    value::Value,
+    model::{compare::order, error::Error, meter::container_address, schema::EntityKind, value::Value},
+    projection::{DenseId, NO_ID},
 };
 
 /// A row of some batches: its batch, and its place there.

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Error, NodeId, Path, Value,
     eval::{Values, put},
-    meter::MemoryReservation,
+    model::meter::MemoryReservation,
     parser::ast::Length,
     plan::{Operator, PathSearch},
 };

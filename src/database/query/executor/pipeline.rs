@@ -11,11 +11,9 @@ use super::{
     seek,
 };
 use crate::{
-    error::Error,
     eval::Values,
-    meter::Meter,
+    model::{error::Error, meter::Meter, stack},
     plan::{Operator, Plan},
-    stack,
 };
 
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use std::{
 
 use kotoba_base::hashed::{HashMap, HashSet};
 
-use crate::{Error, Node, NodeId, Path, RelationshipId, Value, meter::Meter};
+use crate::{Error, Node, NodeId, Path, RelationshipId, Value, model::meter::Meter};
 
 pub(super) type StateId = usize;
 

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Direction, Error, Node, Relationship, Value,
-    meter::MemoryReservation,
+    model::meter::MemoryReservation,
     parser::ast::Length,
     plan::{Plan, Repetition, RowOrder, Slot},
 };

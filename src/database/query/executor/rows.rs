@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
+use crate::{
+    eval::{Environment, Items, Values, all, evaluate, put, truth},
+    executor::{Output, Row, Run, Stage, State, scan::with},
+    model::{
         error::Error,
-        eval::{Environment, Items, Values, all, evaluate, kind_name, put, truncate, truth},
-        plan::{Expr, Operator, PatternPath, Segment, Slot},
+        text::{kind_name, truncate},
         value::{Path, Value},
     },
-    Output, Row, Run, Stage, State,
-    scan::with,
+    plan::{Expr, Operator, PatternPath, Segment, Slot},
 };
 
 /// A list that becomes rows.

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
+use crate::{
+    eval::{Environment, Values, evaluate, put},
+    executor::{DynContext, Inbox, Output, ROW_WORK, Row, Stage, State, expand::Matcher, memory::estimate},
+    model::{
         error::Error,
-        eval::{Environment, Values, evaluate, kind_name, put},
-        graph::{Direction, NodeFilter, Page},
         meter::{node_bytes, relationship_bytes},
-        plan::{Expand, Expr, Slot},
+        requests::{Direction, NodeFilter, Page},
+        text::kind_name,
         value::{Node, Relationship, Value},
     },
-    DynContext, Inbox, Output, ROW_WORK, Row, Stage, State,
-    expand::Matcher,
-    memory::estimate,
+    plan::{Expand, Expr, Slot},
 };
 
 const NAME: &str = "A scan";

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use super::{DynContext, Output, Stage};
 use crate::{
     EntityKind, Error, Index, SchemaChange, SearchIndex, Value,
-    eval::{Values, evaluate, kind_name},
+    eval::{Values, evaluate},
     index_options::IndexOptions,
+    model::{
+        schema_command::{SchemaAction, SchemaCommand},
+        text::kind_name,
+    },
     plan::Expr,
-    schema_command::{SchemaAction, SchemaCommand},
 };
 
 const NOT_FOUND: &str = "Neo.DatabaseError.Schema.SchemaRuleNotFound";

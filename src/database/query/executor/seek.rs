@@ -5,19 +5,22 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    super::{
+use crate::{
+    eval::{Environment, Items},
+    executor::{
+        BATCH, DynContext, Output, ROW_WORK, Row, Run, STEP_WORK, Stage, State,
+        expand::matches_node,
+        memory::estimate,
+        scan::{node_filter, with},
+    },
+    model::{
+        compare::Key,
         error::Error,
-        eval::{Environment, Items, Key},
-        graph::NodeFilter,
         meter::{MemoryReservation, Meter, VALUE_BYTES, node_bytes},
-        plan::{Expr, Operator, Slot},
+        requests::NodeFilter,
         value::{Node, NodeId, Value},
     },
-    BATCH, DynContext, Output, ROW_WORK, Row, Run, STEP_WORK, Stage, State,
-    expand::matches_node,
-    memory::estimate,
-    scan::{node_filter, with},
+    plan::{Expr, Operator, Slot},
 };
 
 const NAME: &str = "A look-up by values";

@@ -2,17 +2,17 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    super::{
+use crate::{
+    eval::{Values, evaluate, label_names},
+    executor::{DynContext, Output, ROW_WORK, Run, Stage, context::EntityIds},
+    model::{
         error::Error,
-        eval::{Values, evaluate, kind_name, label_names},
         excerpt::excerpt,
         meter::{BYTES_PER_UNIT, Meter, VALUE_BYTES, node_bytes, relationship_bytes},
-        plan::{Assignment, NewLabels, SetItem},
+        text::kind_name,
         value::{Map, Node, Value},
     },
-    DynContext, Output, ROW_WORK, Run, Stage,
-    context::EntityIds,
+    plan::{Assignment, NewLabels, SetItem},
 };
 
 const NAME: &str = "SET";

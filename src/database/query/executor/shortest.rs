@@ -2,20 +2,22 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
+use crate::{
+    eval::{Environment, Values, put},
+    executor::{
+        BATCH, DynContext, Output, Pipeline, ROW_WORK, Row, STEP_WORK, Stage,
+        expand::Matcher,
+        memory::hops_bytes,
+        traversal::{BidirectionalSearch, End, Neighbour},
+        var_length_expand::bind_steps,
+    },
+    model::{
         error::Error,
-        eval::{Environment, Values, put},
-        graph::{Expansion, Hop, NodeFilter},
-        parser::ast::Shortest,
-        plan::{Expand, Operator, ShortestPath},
+        requests::{Expansion, Hop, NodeFilter},
         value::{Node, Relationship, Value},
     },
-    BATCH, DynContext, Output, Pipeline, ROW_WORK, Row, STEP_WORK, Stage,
-    expand::Matcher,
-    memory::hops_bytes,
-    traversal::{BidirectionalSearch, End, Neighbour},
-    var_length_expand::bind_steps,
+    parser::ast::Shortest,
+    plan::{Expand, Operator, ShortestPath},
 };
 
 const NAME: &str = "shortestPath()";

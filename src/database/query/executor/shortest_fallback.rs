@@ -5,18 +5,20 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    super::{
+use crate::{
+    executor::{
+        BATCH, DynContext, ROW_WORK, Row, STEP_WORK, Stage,
+        expand::Matcher,
+        memory::hops_bytes,
+        shortest::{Step, step_row},
+    },
+    model::{
         error::Error,
-        graph::{Direction, Expansion, NodeFilter},
-        parser::ast::Shortest,
-        plan::ShortestPath,
+        requests::{Direction, Expansion, NodeFilter},
         value::{NodeId, RelationshipId, Value},
     },
-    BATCH, DynContext, ROW_WORK, Row, STEP_WORK, Stage,
-    expand::Matcher,
-    memory::hops_bytes,
-    shortest::{Step, step_row},
+    parser::ast::Shortest,
+    plan::ShortestPath,
 };
 
 const NAME: &str = "shortestPath() with a condition that the shortest path does not meet";

@@ -2,7 +2,7 @@
 
 use super::{DynContext, Output, Pipeline, Stage, State};
 use crate::{
-    error::Error,
+    model::error::Error,
     plan::{Plan, RowOrder},
 };
 

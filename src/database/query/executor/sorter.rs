@@ -6,7 +6,7 @@ use super::{
     ordering::{Place, RowOf, SortOrder},
     spill::{Merge, RunFile},
 };
-use crate::{error::Error, meter::MemoryReservation};
+use crate::model::{error::Error, meter::MemoryReservation};
 
 /// Bytes of a row's place while it is sorted.
 const PLACE_BYTES: usize = 48;

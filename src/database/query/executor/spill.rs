@@ -7,7 +7,7 @@ use super::{
     batch::Batch,
     ordering::{RowOf, SortOrder},
 };
-use crate::{
+use crate::model::{
     error::Error,
     meter::{BYTES_PER_UNIT, MemoryReservation, TIME_SLICE, VALUE_BYTES},
     temporary::TemporaryFile,

@@ -2,14 +2,11 @@
 
 use std::{mem::take, sync::Arc};
 
-use super::{
-    super::{
-        error::Error,
-        eval::{Items, evaluate, put, truth},
-        plan::{Expr, Plan, Rollup, Slot},
-        value::Value,
-    },
-    DynContext, Output, Pipeline, Row, Stage, arguments,
+use crate::{
+    eval::{Items, evaluate, put, truth},
+    executor::{DynContext, Output, Pipeline, Row, Stage, arguments},
+    model::{error::Error, value::Value},
+    plan::{Expr, Plan, Rollup, Slot},
 };
 
 impl Stage {

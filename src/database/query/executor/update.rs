@@ -1,15 +1,10 @@
 //! Subqueries that write: CALL { } and FOREACH. Each row sees what was written for the rows before it.
 
-use super::{
-    super::{
-        error::Error,
-        eval::{Items, Values, kind_name, put},
-        plan::{Expr, Operator, Plan, Slot},
-        value::Value,
-    },
-    DynContext, Output, Pipeline, Stage,
-    apply::joined,
-    arguments,
+use crate::{
+    eval::{Items, Values, put},
+    executor::{DynContext, Output, Pipeline, Stage, apply::joined, arguments},
+    model::{error::Error, text::kind_name, value::Value},
+    plan::{Expr, Operator, Plan, Slot},
 };
 
 impl Stage {

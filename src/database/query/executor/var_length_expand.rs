@@ -4,21 +4,23 @@ use std::{ops::Range, sync::Arc};
 
 use kotoba_base::hashed::{HashMap, HashSet};
 
-use super::{
-    super::{
+use crate::{
+    eval::{Values, put},
+    executor::{
+        BATCH, DynContext, Output, ROW_WORK, Row, Run, Stage, State,
+        expand::{Matcher, is_node, matches_node},
+        memory::hops_bytes,
+        scan::node_filter,
+        traversal::Reachability,
+    },
+    model::{
         error::Error,
-        eval::{Values, put},
-        graph::{Expansion, Hop, NodeFilter},
         meter::{node_bytes, relationship_bytes},
-        parser::ast::Length,
-        plan::Expand,
+        requests::{Expansion, Hop, NodeFilter},
         value::{Node, NodeId, Path, Relationship, Value},
     },
-    BATCH, DynContext, Output, ROW_WORK, Row, Run, Stage, State,
-    expand::{Matcher, is_node, matches_node},
-    memory::hops_bytes,
-    scan::node_filter,
-    traversal::Reachability,
+    parser::ast::Length,
+    plan::Expand,
 };
 
 const NAME: &str = "A path of many steps";

@@ -12,10 +12,10 @@ use super::{
 };
 use crate::{
     eval::{Values, apply_arithmetic, evaluate, holds, matches_labels, put, test_text, truth_of},
+    model::{schema::EntityKind, value::Value},
     parser::ast::{Arithmetic, Comparison, LabelExpression},
     plan::{Expr, ProjectedEntry, Slot},
-    projection::{DenseId, EntityKind, NO_ID},
-    value::Value,
+    projection::{DenseId, NO_ID},
 };
 
 /// The value of a condition in each row. `None` is null.

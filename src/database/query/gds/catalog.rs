@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Name;
-use crate::{DateTime, Error, Failure, Map, Value, excerpt, parser::has_data};
+use crate::{DateTime, Error, Failure, Map, Value, model::excerpt::excerpt, parser::has_data};
 
 /// Of one user's definitions. The register travels whole, and has room for four times as much.
 const USER_BYTES_MAX: usize = 256 << 10;

@@ -18,9 +18,9 @@ use super::{
     write_back,
 };
 use crate::{
-    EntityRef, Error, Map, Value, excerpt,
+    EntityRef, Error, Map, Value,
     executor::DynContext,
-    meter::MemoryReservation,
+    model::{excerpt::excerpt, meter::MemoryReservation},
     procedures::{
         handler::{Call, CallResult, Fields, rows, with_guard},
         options::Options,

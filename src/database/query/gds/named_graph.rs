@@ -15,7 +15,8 @@ use super::{
     distribution,
 };
 use crate::{
-    Error, Value, excerpt,
+    Error, Value,
+    model::excerpt::excerpt,
     procedures::{
         handler::Fields,
         values::{count, failed, map, text},

@@ -10,8 +10,9 @@ use super::{
     resolver, write_back,
 };
 use crate::{
-    Error, Value, excerpt,
+    Error, Value,
     executor::DynContext,
+    model::excerpt::excerpt,
     procedures::{
         handler::{Call, CallResult, Fields, rows, with_guard},
         options::{Options, names_of},

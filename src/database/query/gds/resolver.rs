@@ -10,8 +10,9 @@ use super::{
     projection, properties,
 };
 use crate::{
-    Error, Map, Share, SideKind, Value, excerpt,
+    Error, Map, Share, SideKind, Value,
     executor::DynContext,
+    model::excerpt::excerpt,
     procedures::{handler::Fields, values::failed},
 };
 

@@ -10,7 +10,8 @@ use super::{
     named_graph::{NamedGraph, lookup, select},
 };
 use crate::{
-    Error, Value, excerpt,
+    Error, Value,
+    model::excerpt::excerpt,
     procedures::{
         options::Options,
         values::{as_float, as_integer, failed, items_of},

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use super::Failure;
 use crate::{
-    databases::{DatabaseCommand, DatabaseInfo, RoleGrant},
-    error::Error,
+    model::{
+        databases::{DatabaseCommand, DatabaseInfo, RoleGrant},
+        error::{Error, Failure},
+        users::{UserCommand, UserInfo},
+    },
     transactions::{Termination, TransactionInfo},
-    users::{UserCommand, UserInfo},
 };
 
 /// The administration commands of a [`Graph`](super::Graph). By default it is the only database, and has no users.

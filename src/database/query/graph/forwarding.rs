@@ -4,25 +4,30 @@
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
-use super::{
-    Counted, Expansion, Failure, Graph, GraphAdministration, GraphHost, GraphReads, GraphSchema, GraphWrites,
-    Hop, Index, NodeFilter, Page, PreciseGraph, ProcedureHost, Read, Schema, SchemaChange, Unread,
-};
 use crate::{
-    csv::CsvFiles,
-    databases::{DatabaseCommand, DatabaseInfo, RoleGrant},
     fragment::{Fragment, Scanned},
-    monitor::Monitor,
-    notification::{NameKind, Notification},
-    numeric_id::EntityRef,
-    pool::Pool,
+    graph::{
+        Graph, GraphAdministration, GraphHost, GraphReads, GraphSchema, GraphWrites, PreciseGraph,
+        ProcedureHost, Schema,
+    },
+    model::{
+        csv::CsvFiles,
+        databases::{DatabaseCommand, DatabaseInfo, RoleGrant},
+        error::Failure,
+        monitor::Monitor,
+        notification::{NameKind, Notification},
+        pool::Pool,
+        requests::{Counted, Expansion, Hop, NodeFilter, Page, Read, Unread},
+        schema::{EntityKind, Index, SchemaChange},
+        search_index::SearchIndex,
+        temporary::TemporaryFiles,
+        users::{UserCommand, UserInfo},
+        value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
+    },
     procedures::GraphProcedure,
-    projection::{EntityKind, IndexKey, Projection},
-    search::{SearchIndex, SearchView},
-    temporary::TemporaryFiles,
+    projection::{IndexKey, Projection, numeric_id::EntityRef},
+    search::SearchView,
     transactions::{Termination, TransactionInfo},
-    users::{UserCommand, UserInfo},
-    value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
 };
 
 /// A future behind a trait object.

@@ -5,12 +5,12 @@ use std::{sync::Arc, time::Duration};
 
 use kotoba_algorithms::Executor;
 
-use super::{BoxFuture, Failure, Graph, Page};
 use crate::{
     Context, CsvFiles, Error, GraphProcedure, Map, Monitor, Pool, TemporaryFiles, Value,
     executor::{DynContext, ExecutionContext, Run},
     gds::{CachedGraph, CatalogChange, CatalogView, JobInfo},
-    meter::Meter,
+    graph::{BoxFuture, Graph},
+    model::{error::Failure, meter::Meter, requests::Page},
     procedures::values::failed,
 };
 

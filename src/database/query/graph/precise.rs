@@ -2,13 +2,21 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use super::{BoxFuture, Failure, NodeFilter};
 use crate::{
-    eval::{equal, order},
-    meter::value_bytes,
-    projection::{Bounds, EntityKind},
-    search::{Analyzer, SearchIndex, SearchView, Similarity, TextQuery},
-    value::{Map, Node, NodeId, Relationship, Value},
+    graph::BoxFuture,
+    model::{
+        analyzer::Analyzer,
+        compare::{equal, order},
+        error::Failure,
+        meter::value_bytes,
+        requests::NodeFilter,
+        schema::EntityKind,
+        search_index::SearchIndex,
+        similarity::Similarity,
+        value::{Map, Node, NodeId, Relationship, Value},
+    },
+    projection::Bounds,
+    search::{SearchView, TextQuery},
 };
 
 /// For each pair of nodes, the relationships from the first to the second.

@@ -2,13 +2,22 @@
 
 use std::sync::Arc;
 
-use super::{Counted, Expansion, Failure, Hop, NodeFilter, Page, PreciseGraph, Read, Unread, sorted_scan};
+use kotoba_base::hashed::HashMap;
+
 use crate::{
     fragment::{Fragment, Scanned},
-    notification::NameKind,
-    numeric_id::{EntityRef, derived_id, scan_for_ids},
-    projection::{EntityKind, IndexKey, Projection},
-    value::{Node, NodeId, Relationship, RelationshipId, Value},
+    graph::{PreciseGraph, sorted_scan},
+    model::{
+        error::Failure,
+        notification::NameKind,
+        requests::{Counted, Expansion, Hop, NodeFilter, Page, Read, Unread},
+        schema::EntityKind,
+        value::{Node, NodeId, Relationship, RelationshipId, Value},
+    },
+    projection::{
+        IndexKey, Projection,
+        numeric_id::{EntityRef, derived_id},
+    },
 };
 
 /// The reads of a [`Graph`](super::Graph).
@@ -186,5 +195,37 @@ pub trait GraphReads: Send {
     #[doc(hidden)]
     fn read_as_of(&mut self, _moment: &Value) -> impl Future<Output = Result<(), Failure>> + Send {
         async { Err(Failure::no_history()) }
+    }
+}
+
+/// Like [`GraphReads::seek_numeric_ids`], by a scan.
+pub(crate) async fn scan_for_ids<G: GraphReads + ?Sized>(
+    graph: &mut G,
+    kind: EntityKind,
+    ids: &[i64],
+) -> Result<Vec<Vec<Value>>, Failure> {
+    let places: HashMap<i64, usize> = ids.iter().copied().zip(0..).collect();
+    let (mut found, mut after) = (vec![Vec::new(); ids.len()], None);
+    loop {
+        let values: Vec<Value>;
+        (values, after) = match kind {
+            EntityKind::Node => {
+                let page = graph.scan_nodes(&NodeFilter::default(), after.as_deref()).await?;
+                (page.items.into_iter().map(Value::Node).collect(), page.resume)
+            }
+            EntityKind::Relationship => {
+                let page = graph.scan_relationships(&[], after.as_deref()).await?;
+                (page.items.into_iter().map(Value::Relationship).collect(), page.resume)
+            }
+        };
+        let entities = Vec::from_iter(values.iter().filter_map(EntityRef::of));
+        for (id, value) in graph.numeric_ids(&entities).await?.iter().zip(values) {
+            if let Some(place) = places.get(id) {
+                found[*place].push(value);
+            }
+        }
+        if after.is_none() {
+            return Ok(found);
+        }
     }
 }

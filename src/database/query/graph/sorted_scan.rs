@@ -2,11 +2,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{Failure, GraphReads, NodeFilter, Page};
-use crate::value::Node;
+use crate::{
+    graph::GraphReads,
+    model::{
+        error::Failure,
+        requests::{NodeFilter, Page},
+        value::Node,
+    },
+};
 
 /// The `count` nodes with the least identities after `after`, which is an identity too.
-pub(super) async fn select_page<G: GraphReads + ?Sized>(
+pub(crate) async fn select_page<G: GraphReads + ?Sized>(
     graph: &mut G,
     filter: &NodeFilter,
     after: Option<&[u8]>,

@@ -2,9 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::Failure;
-use crate::{
-    error::Error,
+use crate::model::{
+    error::{Error, Failure},
     value::{Map, Node, NodeId, Relationship, RelationshipId},
 };
 

@@ -4,10 +4,12 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use crate::{
     CsvFormat, Direction, Value,
-    databases::DatabaseCommand,
-    eval::TypeUnion,
-    schema_command::SchemaCommand,
-    users::{Operand, UserCommand},
+    model::{
+        databases::DatabaseCommand,
+        schema_command::SchemaCommand,
+        users::{Operand, UserCommand},
+        value_type::TypeUnion,
+    },
 };
 
 /// A name and its offset in the text.

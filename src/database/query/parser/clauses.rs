@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::error::Error,
-    ast::{
-        Batches, Clause, ClauseKind, Expression, ExpressionKind, Imports, Labels, Name, OnError, Pattern,
-        ProcedureCall, Projection, ProjectionItem, Query, RemoveItem, SetItem, SortItem, SubqueryKind,
-        Yields,
+use crate::{
+    model::error::Error,
+    parser::{
+        ast::{
+            Batches, Clause, ClauseKind, Expression, ExpressionKind, Imports, Labels, Name, OnError, Pattern,
+            ProcedureCall, Projection, ProjectionItem, Query, RemoveItem, SetItem, SortItem, SubqueryKind,
+            Yields,
+        },
+        cursor::Cursor,
+        lexer::Token,
     },
-    cursor::Cursor,
-    lexer::Token,
 };
 
 /// The keywords that can follow a variable in a projection.

@@ -1,9 +1,11 @@
 //! Queries of other queries: `UNION`, `NEXT`, `WHEN` and braces.
 
-use super::{
-    super::{error::Error, value::Value},
-    ast::{Clause, ClauseKind, Comparison, Expression, ExpressionKind, Name, Query},
-    cursor::Cursor,
+use crate::{
+    model::{error::Error, value::Value},
+    parser::{
+        ast::{Clause, ClauseKind, Comparison, Expression, ExpressionKind, Name, Query},
+        cursor::Cursor,
+    },
 };
 
 impl Cursor<'_> {

@@ -4,10 +4,12 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use kotoba_base::limits::EXPRESSION_NESTING_MAX;
 
-use super::{
-    super::{error::Error, stack},
-    ast::{Body, Expression, ExpressionKind, LoadCsv, Mode, Name, Statement},
-    lexer::{Token, before_password, tokens},
+use crate::{
+    model::{error::Error, stack},
+    parser::{
+        ast::{Body, Expression, ExpressionKind, LoadCsv, Mode, Name, Statement},
+        lexer::{Token, before_password, tokens},
+    },
 };
 
 /// The nesting limit of grammar rules. An operand in parentheses takes two levels.
@@ -19,8 +21,11 @@ const CLAUSES_HEIGHT: usize = 5;
 /// Attempts to parse an expression beyond one for each token. With backtracking, each level of nesting could double the work.
 const ATTEMPTS_SPARE: usize = 50_000;
 
+/// Returns the result columns of a built-in procedure, which a `SHOW` command yields.
+pub(crate) type Columns = fn(procedure: &str) -> Vec<Arc<str>>;
+
 /// The tree of one statement.
-pub(crate) fn parse(text: &str) -> Result<Statement, Error> {
+pub(crate) fn parse(text: &str, columns: Columns) -> Result<Statement, Error> {
     let tokens = tokens(text).map_err(|error| match before_password(text) {
         // The lexer's message may quote the password.
         Some(_) => Error {
@@ -32,6 +37,7 @@ pub(crate) fn parse(text: &str) -> Result<Statement, Error> {
     let attempts_left = 2 * tokens.len() + ATTEMPTS_SPARE;
     let mut cursor = Cursor {
         text,
+        columns,
         tokens,
         at: 0,
         depth: 0,
@@ -49,6 +55,7 @@ pub(crate) fn parse(text: &str) -> Result<Statement, Error> {
 
 pub(super) struct Cursor<'a> {
     pub(super) text: &'a str,
+    pub(super) columns: Columns,
     tokens: Vec<(Token, usize, usize)>,
     pub(super) at: usize,
     depth: usize,

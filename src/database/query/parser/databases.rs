@@ -7,8 +7,10 @@ use super::{
 };
 use crate::{
     Error, IfExists,
-    databases::{DatabaseCommand, Options, Wait},
-    users::Operand,
+    model::{
+        databases::{DatabaseCommand, Options, Wait},
+        users::Operand,
+    },
 };
 
 type Command = DatabaseCommand<Operand>;

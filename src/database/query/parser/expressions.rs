@@ -1,10 +1,12 @@
 //! Parses operators by precedence climbing.
 
-use super::{
-    super::{error::Error, value::Value},
-    ast::{Arithmetic, Comparison, Expression, ExpressionKind, TextTest},
-    cursor::Cursor,
-    lexer::Token,
+use crate::{
+    model::{error::Error, value::Value},
+    parser::{
+        ast::{Arithmetic, Comparison, Expression, ExpressionKind, TextTest},
+        cursor::Cursor,
+        lexer::Token,
+    },
 };
 
 /// An operator's precedence.

@@ -1,10 +1,12 @@
 //! Label expressions: `A&!(B|$(names))`.
 
-use super::{
-    super::error::Error,
-    ast::{DynamicLabels, Labels, Name},
-    cursor::Cursor,
-    lexer::Token,
+use crate::{
+    model::error::Error,
+    parser::{
+        ast::{DynamicLabels, Labels, Name},
+        cursor::Cursor,
+        lexer::Token,
+    },
 };
 
 impl Cursor<'_> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::super::{error::Error, notification::NameKind};
+use crate::model::{error::Error, notification::NameKind};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Token {

@@ -17,7 +17,7 @@ mod predicates;
 mod primary;
 mod query_options;
 mod schema;
-mod show;
+pub(crate) mod show;
 mod special_forms;
 mod users;
 

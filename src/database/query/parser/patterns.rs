@@ -1,13 +1,15 @@
 //! Patterns: `p = (a:A {b: 1})-[:R*1..3]->(c)`.
 
-use super::{
-    super::{error::Error, graph::Direction},
-    ast::{
-        Expression, ExpressionKind, Length, Name, NodePattern, Pattern, Quantifier, RelationshipPattern,
-        Selector, Shortest,
+use crate::{
+    model::{error::Error, requests::Direction},
+    parser::{
+        ast::{
+            Expression, ExpressionKind, Length, Name, NodePattern, Pattern, Quantifier, RelationshipPattern,
+            Selector, Shortest,
+        },
+        cursor::Cursor,
+        lexer::Token,
     },
-    cursor::Cursor,
-    lexer::Token,
 };
 
 impl Cursor<'_> {

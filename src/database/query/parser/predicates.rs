@@ -1,14 +1,16 @@
 //! Predicates that begin with `IS`: of types, labels and Unicode normal forms.
 
-use super::{
-    super::{
+use crate::{
+    model::{
         error::Error,
-        eval::{TypeUnion, ValueType},
         value::Value,
+        value_type::{TypeUnion, ValueType},
     },
-    ast::{Expression, ExpressionKind},
-    cursor::Cursor,
-    lexer::Token,
+    parser::{
+        ast::{Expression, ExpressionKind},
+        cursor::Cursor,
+        lexer::Token,
+    },
 };
 
 const NORMAL_FORMS: [&str; 4] = ["NFC", "NFD", "NFKC", "NFKD"];

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{error::Error, value::Value},
-    ast::{Expression, ExpressionKind, MapItem, Quantifier, SubqueryKind},
-    cursor::Cursor,
-    lexer::Token,
+use crate::{
+    model::{error::Error, value::Value},
+    parser::{
+        ast::{Expression, ExpressionKind, MapItem, Quantifier, SubqueryKind},
+        cursor::Cursor,
+        lexer::Token,
+    },
 };
 
 /// Parses an expression whose first word is at an offset.

@@ -1,7 +1,7 @@
 //! `CYPHER 5 runtime=slotted`: Neo4j's choice of language, planner and runtime, which tools send along.
 
 use super::{cursor::Cursor, lexer::Token};
-use crate::{Error, excerpt};
+use crate::{Error, model::excerpt::excerpt};
 
 /// The options that change no result in Neo4j either, with their values beside `default`.
 const OPTIONS: &[(&str, &[&str])] = &[

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Analyzer, EntityKind, Error, Index, SearchIndex, SearchKind, Similarity, Value,
-    schema_command::{SchemaAction, SchemaCommand},
+    model::schema_command::{SchemaAction, SchemaCommand},
 };
 
 /// The variable of a command's pattern, and its labels or types.

@@ -9,8 +9,8 @@ use super::{
     lexer::Token,
 };
 use crate::{
-    Error, Procedures, Value,
-    transactions::{DEFAULT_COLUMNS, SHOW, TERMINATE},
+    Error, Value,
+    transactions::{show, terminate},
 };
 
 /// The columns of `SHOW DATABASES` without `YIELD`.
@@ -80,9 +80,10 @@ impl Cursor<'_> {
     fn command(&mut self, clauses: &mut Vec<Clause>) -> Result<Vec<Name>, Error> {
         let at = self.offset();
         let (procedure, arguments) = self.command_call()?;
-        let procedures = Procedures::built_in();
-        let known = procedures.named(procedure).into_iter().flat_map(|procedure| &procedure.columns);
-        let known = known.map(|(name, _)| Name { text: name.clone(), at }).map(|name| (name.clone(), name));
+        let known = (self.columns)(procedure)
+            .into_iter()
+            .map(|text| Name { text, at })
+            .map(|name| (name.clone(), name));
         let (mut columns, mut tail) = (Vec::new(), Projection::default());
         if self.eat_word("YIELD") {
             tail = self.projection()?;
@@ -193,3 +194,11 @@ impl Cursor<'_> {
         }
     }
 }
+
+/// The procedures behind the two commands.
+pub(crate) const SHOW: &str = "dbms.transactions.show";
+
+pub(crate) const TERMINATE: &str = "dbms.transactions.terminate";
+
+/// `SHOW TRANSACTIONS` without `YIELD` returns this many of its columns.
+pub(crate) const DEFAULT_COLUMNS: usize = 10;

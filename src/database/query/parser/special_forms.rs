@@ -1,10 +1,12 @@
 //! Expressions with a grammar of their own: `CASE`, `reduce()`, `allReduce()`, `trim(.. FROM ..)` and `normalize()`.
 
-use super::{
-    super::{error::Error, value::Value},
-    ast::{Comparison, Expression, ExpressionKind, Name},
-    cursor::Cursor,
-    lexer::Token,
+use crate::{
+    model::{error::Error, value::Value},
+    parser::{
+        ast::{Comparison, Expression, ExpressionKind, Name},
+        cursor::Cursor,
+        lexer::Token,
+    },
 };
 
 impl Cursor<'_> {

@@ -3,7 +3,7 @@
 use super::{cursor::Cursor, lexer::Token};
 use crate::{
     Error,
-    users::{IfExists, Operand, UserCommand},
+    model::users::{IfExists, Operand, UserCommand},
 };
 
 type Command = UserCommand<Operand>;
@@ -150,7 +150,9 @@ mod tests {
     use crate::{Map, Value};
 
     fn command(text: &str) -> Result<UserCommand, Error> {
-        let Body::Users(command) = parse(text)?.body else { panic!("{text} is no user command") };
+        let Body::Users(command) = parse(text, |_| Vec::new())?.body else {
+            panic!("{text} is no user command")
+        };
         command.resolve(&Map::from([("p".into(), Value::String("given".into())), ("n".into(), Value::Null)]))
     }
 

@@ -2,15 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{
-    super::{
-        eval::Aggregate,
-        graph::Direction,
-        parser::ast::{Length, Selector, Shortest},
-        value::Value,
+use crate::{
+    eval::Aggregate,
+    model::{requests::Direction, value::Value},
+    parser::ast::{Length, Selector, Shortest},
+    plan::{
+        Access, Creation, Expand, Expr, Names, NewLabels, Operator, Plan, Rollup, RowOrder, SetItem, Slot,
+        printer::{Printer, join, name},
     },
-    Access, Creation, Expand, Expr, Names, NewLabels, Operator, Plan, Rollup, RowOrder, SetItem, Slot,
-    printer::{Printer, join, name},
 };
 
 /// Separates an operator's arguments from its variables in [`Description::details`].

@@ -5,7 +5,7 @@ use super::{
     describe::{BY_IDENTITY, hop, label_list, node_access},
     printer::{Printer, join, name},
 };
-use crate::projection::EntityKind;
+use crate::model::schema::EntityKind;
 
 /// Ends the details of an operator at which a match begins.
 const SOURCE: &str = " in the projection";

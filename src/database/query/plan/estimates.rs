@@ -9,7 +9,10 @@ use super::{
 
 /// Rows that a file is taken to have.
 const CSV_ROWS: f64 = 1000.0;
-use crate::{graph::Direction, parser::ast::Length, projection::EntityKind, value::Value};
+use crate::{
+    model::{requests::Direction, schema::EntityKind, value::Value},
+    parser::ast::Length,
+};
 
 /// The rows that each operator passes on, in the order of the plan's description.
 pub(crate) fn estimate_rows(plan: &Plan, statistics: Statistics<'_>) -> Vec<f64> {

@@ -2,13 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    super::{
-        eval::{Function, TypeUnion},
-        parser::ast::{Arithmetic, Comparison, LabelExpression, Quantifier, TextTest},
-        value::Value,
-    },
-    Slot,
+use crate::{
+    eval::Function,
+    model::{value::Value, value_type::TypeUnion},
+    parser::ast::{Arithmetic, Comparison, LabelExpression, Quantifier, TextTest},
+    plan::Slot,
 };
 
 /// An expression that depends only on its row and the parameters. Earlier operators do all graph reads.

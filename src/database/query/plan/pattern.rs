@@ -2,12 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    super::{
-        graph::Direction,
-        parser::ast::{Length, Shortest},
-    },
-    Expr, Plan, Properties, RowOrder, Slot,
+use crate::{
+    model::requests::Direction,
+    parser::ast::{Length, Shortest},
+    plan::{Expr, Plan, Properties, RowOrder, Slot},
 };
 
 /// What one MATCH looks for.

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
-        eval::show,
-        parser::ast::{LabelExpression, Quantifier},
+use crate::{
+    model::text::show,
+    parser::ast::{LabelExpression, Quantifier},
+    plan::{
+        Expr, Names, ProjectedEntry, Slot,
+        optimizer::fragment_text::{comparison, text_test},
     },
-    Expr, Names, ProjectedEntry, Slot,
-    optimizer::fragment_text::{comparison, text_test},
 };
 
 /// Bytes after which a list or an expression ends in an ellipsis.

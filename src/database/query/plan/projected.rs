@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use super::{Access, Expand, Expr, Slot};
-use crate::{
-    parser::ast::Length,
-    projection::{EntityKind, IndexKey},
-};
+use crate::{model::schema::EntityKind, parser::ast::Length, projection::IndexKey};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Projected {

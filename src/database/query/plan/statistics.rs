@@ -7,11 +7,14 @@ use super::{
     predicate::{Predicate, Test},
 };
 use crate::{
-    eval::order,
-    graph::{Counted, Direction},
+    model::{
+        compare::order,
+        requests::{Counted, Direction},
+        schema::EntityKind,
+        value::Value,
+    },
     parser::ast::{Comparison, Length},
-    projection::{Cell, End, EntityKind, Projection, Tag},
-    value::Value,
+    projection::{Cell, End, Projection, Tag, lookup::near_ends},
 };
 
 /// Values from which the selectivity of an equality is estimated.
@@ -42,15 +45,6 @@ pub(super) struct Subject {
 #[expect(clippy::cast_precision_loss, reason = "an estimate")]
 pub(super) fn float(count: u64) -> f64 {
     count as f64
-}
-
-/// The ends at which a hop in a direction begins.
-pub(crate) fn near_ends(direction: Direction) -> &'static [End] {
-    match direction {
-        Direction::Out => &[End::Source],
-        Direction::In => &[End::Target],
-        Direction::Both => &[End::Source, End::Target],
-    }
 }
 
 impl Statistics<'_> {

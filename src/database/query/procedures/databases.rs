@@ -3,9 +3,11 @@
 use super::{text, texts};
 use crate::{
     Context, Error,
-    databases::{DatabaseInfo, RoleGrant},
     graph::DynGraph,
-    value::Value,
+    model::{
+        databases::{DatabaseInfo, RoleGrant},
+        value::Value,
+    },
 };
 
 /// Neo4j's actions, each with its resource and segment. A reader has the first three, and an editor the first seven.

@@ -7,7 +7,10 @@ use super::{
     values::{as_integer, failed, items_of},
 };
 use crate::{
-    EntityKind, Error, NodeId, RelationshipId, Value, eval::kind_name, excerpt, executor::DynContext, show,
+    EntityKind, Error, NodeId, RelationshipId, Value,
+    executor::DynContext,
+    model::{excerpt::excerpt, text::kind_name},
+    show,
 };
 
 pub(super) async fn nodes(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {

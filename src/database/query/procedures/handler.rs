@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::Procedure;
-use crate::{BoxFuture, Error, Value, executor::DynContext, meter::value_bytes, plan::Slot};
+use crate::{BoxFuture, Error, Value, executor::DynContext, model::meter::value_bytes, plan::Slot};
 
 /// Bytes of rows after which a page ends.
 const PAGE_BYTES: usize = 1 << 20;

@@ -13,7 +13,7 @@ use crate::{
     BoxFuture, Error, Failure, Value,
     eval::functions::apoc::json::{from_json, parsed_bytes},
     executor::DynContext,
-    meter::MemoryReservation,
+    model::meter::MemoryReservation,
 };
 
 const NAME: &str = "apoc.load.json";

@@ -40,19 +40,18 @@ use self::{
     native::Native,
     values::{text, texts},
 };
-use super::{
+use crate::{
     effect::Effect,
-    error::Error,
-    eval::{Kind, equal, kind_name},
+    eval::Kind,
     executor::DynContext,
+    model::{
+        compare::equal, error::Error, schema::EntityKind, text::kind_name, users::Privilege, value::Value,
+    },
     parser::{
         self,
         ast::{self, Query},
     },
     plan::{Benefit, Expr},
-    projection::EntityKind,
-    users::Privilege,
-    value::Value,
 };
 
 /// Seeks nodes by labels that are computed.
@@ -126,6 +125,16 @@ impl Procedures {
 
     fn listed(&self) -> impl Iterator<Item = &Arc<Procedure>> {
         self.0.iter().filter(|procedure| !procedure.is_internal())
+    }
+
+    pub(crate) fn built_in_columns(name: &str) -> Vec<Arc<str>> {
+        let procedures = Self::built_in();
+        procedures
+            .named(name)
+            .into_iter()
+            .flat_map(|it| &it.columns)
+            .map(|(name, _)| Arc::clone(name))
+            .collect()
     }
 
     pub(crate) fn named(&self, name: &str) -> Option<&Arc<Procedure>> {
@@ -303,7 +312,7 @@ impl Procedure {
 
 impl Body {
     fn cypher(text: &str) -> Self {
-        match parser::parse(text).map(|statement| statement.body) {
+        match parser::parse(text, |_| Vec::new()).map(|statement| statement.body) {
             Ok(ast::Body::Query(query)) => Self::Cypher(query.into()),
             other => panic!("a built-in procedure is no query: {other:?}"),
         }

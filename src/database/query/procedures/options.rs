@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::values::{as_float, as_integer, failed, items_of, list, text};
-use crate::{Error, Map, Value, excerpt, show};
+use crate::{Error, Map, Value, model::excerpt::excerpt, show};
 
 /// Null counts as absent.
 pub(crate) struct Options<'a> {

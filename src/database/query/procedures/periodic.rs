@@ -11,7 +11,7 @@ use super::{
 use crate::{
     Counters, Effect, Error, Map, SideKind, Value,
     executor::{BATCH_ATTEMPTS, DynContext, NestedStatement, Row, is_caused_by_data},
-    meter::MemoryReservation,
+    model::meter::MemoryReservation,
 };
 
 const NAME: &str = "apoc.periodic.iterate";

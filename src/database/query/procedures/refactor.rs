@@ -9,8 +9,9 @@ use super::{
 };
 use crate::{
     Error, Key, Map, Value,
-    eval::{Environment, Function, to_text},
+    eval::{Environment, Function},
     executor::DynContext,
+    model::text::to_text,
     show,
 };
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{text, texts};
 use crate::{
-    EntityKind, Error, Index, Map, Schema, SearchIndex, SearchKind, Value, eval::show, graph::DynGraph,
+    EntityKind, Error, Index, Map, Schema, SearchIndex, SearchKind, Value, graph::DynGraph, model::text::show,
 };
 
 /// The indexes or the constraints, of some types or of all.

@@ -6,7 +6,7 @@ use super::{entities, options::Options, values::items_of};
 use crate::{
     Direction, EntityKind, Error, Expansion, Node, NodeFilter, NodeId, Unread, Value,
     executor::DynContext,
-    meter::{MemoryReservation, node_bytes},
+    model::meter::{MemoryReservation, node_bytes},
 };
 
 const NAME: &str = "apoc.path.subgraphNodes";

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::table::Slots;
-use crate::{meter::value_bytes, value::Value};
+use crate::model::{meter::value_bytes, value::Value};
 
 /// A larger value stays in the store.
 const VALUE_BYTES_MAX: usize = 4096;

@@ -2,11 +2,16 @@
 
 use std::{cell::Cell, sync::Arc};
 
-use super::{
-    DenseId, End, EntityKind, IndexKey, Link, ListId, PageSize, Projection, SortedIndex, TypeIndex,
-    identity_prefix, link_rank, table_editor::TableEditor,
+use crate::{
+    model::{
+        schema::EntityKind,
+        value::{Node, NodeId, Relationship},
+    },
+    projection::{
+        DenseId, End, IndexKey, Link, ListId, PageSize, Projection, SortedIndex, TypeIndex, identity_prefix,
+        link_rank, table_editor::TableEditor,
+    },
 };
-use crate::value::{Node, NodeId, Relationship};
 
 /// Sorted indexes beyond which the oldest is dropped. A statement that wants it has it built again.
 const INDEXES_MAX: usize = 256;

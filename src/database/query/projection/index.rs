@@ -2,16 +2,19 @@
 
 use std::{cmp::Ordering, ops::Range, sync::Arc};
 
-use super::{
-    DenseId, EntityKind, PageSize,
-    cells::Cell,
-    sequence::Sequence,
-    table::{NO_NUMERIC_ID, Table, Tag},
-};
 use crate::{
-    eval::{order, type_rank},
-    meter::VALUE_BYTES,
-    value::Value,
+    model::{
+        compare::{order, type_rank},
+        meter::VALUE_BYTES,
+        schema::EntityKind,
+        value::Value,
+    },
+    projection::{
+        DenseId, PageSize,
+        cells::Cell,
+        sequence::Sequence,
+        table::{NO_NUMERIC_ID, Table, Tag},
+    },
 };
 
 /// Names a sorted index of a [`Projection`](super::Projection).

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{Bounds, Cell, DenseId, End, EntityKind, IndexKey, ListId, Projection};
 use crate::{
-    eval::equal,
-    graph::{Direction, Expansion, NodeFilter},
-    plan::near_ends,
-    value::{Node, NodeId, Value},
+    model::{
+        compare::equal,
+        requests::{Direction, Expansion, NodeFilter},
+        schema::EntityKind,
+        value::{Node, NodeId, Value},
+    },
+    projection::{Bounds, Cell, DenseId, End, IndexKey, ListId, Projection},
 };
 
 /// Nodes of a label up to which a seek needs no index.
@@ -181,5 +183,14 @@ impl Projection {
             .copied()
             .filter(move |list| list.number() >= first)
             .chain(own.into_iter().flatten())
+    }
+}
+
+/// The ends at which a hop in a direction begins.
+pub(crate) fn near_ends(direction: Direction) -> &'static [End] {
+    match direction {
+        Direction::Out => &[End::Source],
+        Direction::In => &[End::Target],
+        Direction::Both => &[End::Source, End::Target],
     }
 }

@@ -11,7 +11,8 @@ mod dictionary;
 mod directory;
 mod editor;
 mod index;
-mod lookup;
+pub(crate) mod lookup;
+pub(crate) mod numeric_id;
 mod sequence;
 mod table;
 mod table_editor;
@@ -33,22 +34,16 @@ pub use self::{
     editor::{ProjectionBytes, ProjectionEditor},
     index::IndexKey,
 };
-use super::value::{Map, Node, NodeId, Relationship, RelationshipId};
+use crate::model::{
+    schema::EntityKind,
+    value::{Map, Node, NodeId, Relationship, RelationshipId},
+};
 
 /// The place of a node or relationship in a projection.
 pub(crate) type DenseId = u32;
 
 /// The dense id of null.
 pub(crate) const NO_ID: DenseId = DenseId::MAX;
-
-/// Nodes or relationships.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-pub enum EntityKind {
-    /// Nodes.
-    Node,
-    /// Relationships.
-    Relationship,
-}
 
 /// An end of a relationship.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

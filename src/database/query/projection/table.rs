@@ -12,7 +12,7 @@ use super::{
     directory::Directory,
     sequence::Sequence,
 };
-use crate::value::{Map, Value};
+use crate::model::value::{Map, Value};
 
 pub(super) const PAGE_SLOTS: usize = 256;
 /// Keeps an entity out of the index of numeric ids.

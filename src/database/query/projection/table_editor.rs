@@ -8,8 +8,8 @@ use super::{
     table::{Members, NO_NUMERIC_ID, PAGE_SLOTS, Page, PropertyId, Table, Tag, locate},
 };
 use crate::{
-    numeric_id::derived_id,
-    value::{Map, Value},
+    model::value::{Map, Value},
+    projection::numeric_id::derived_id,
 };
 
 /// Columns of a page beyond which values stay in the store: a sparse column takes as much room as a full one.

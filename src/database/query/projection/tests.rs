@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{eval::order, value::Value};
+use crate::model::{compare::order, value::Value};
 
 #[derive(Clone, Debug, Default)]
 struct Model {

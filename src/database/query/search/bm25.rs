@@ -57,7 +57,7 @@ struct LeafWeight {
 }
 
 impl<'q> Scorer<'q> {
-    pub(super) fn new(query: &'q TextQuery, statistics: &Statistics) -> Self {
+    pub(crate) fn new(query: &'q TextQuery, statistics: &Statistics) -> Self {
         let leaves = query.leaves.iter().zip(&statistics.matching).map(|(leaf, matching)| {
             let FieldStatistics { entities, terms } = statistics.fields[leaf.field];
             let idf = ((real(entities) - real(*matching) + 0.5) / (real(*matching) + 0.5)).ln_1p();
@@ -110,7 +110,7 @@ impl<'q> Scorer<'q> {
 
 impl TextQuery {
     /// Whether an entity matches in which the leaves have these frequencies.
-    pub(super) fn is_match(&self, frequencies: &[Frequency]) -> bool {
+    pub(crate) fn is_match(&self, frequencies: &[Frequency]) -> bool {
         sum(&self.clauses, &mut |leaf| (frequencies[leaf] > 0).then_some(1.0)).is_some()
     }
 }

@@ -2,19 +2,22 @@
 
 use std::sync::Arc;
 
-use super::{EntityKey, SearchIndex, SearchView};
 use crate::{
     EntityKind, Error, Map, Node, NodeFilter, NodeId, Projection, RelationshipId, Value,
     executor::DynContext,
     graph::{Condition, PreciseRead, Selection},
-    meter::{Meter, node_bytes, relationship_bytes},
+    model::{
+        meter::{Meter, node_bytes, relationship_bytes},
+        search_index::SearchIndex,
+    },
+    search::{EntityKey, SearchView},
 };
 
 /// Entities that are read by key at a time.
-pub(super) const FETCH_MAX: usize = 256;
+pub(crate) const FETCH_MAX: usize = 256;
 
 /// The contents of an index. A search that gets them must call [`record`] before it returns a row.
-pub(super) async fn view(
+pub(crate) async fn view(
     index: &SearchIndex,
     session: &mut DynContext<'_>,
 ) -> Result<Option<SearchView>, Error> {
@@ -25,7 +28,7 @@ pub(super) async fn view(
 }
 
 /// Records that a search depends on the covered entities which meet a condition, or on all.
-pub(super) fn record(index: &SearchIndex, condition: Option<&Condition>, session: &mut DynContext<'_>) {
+pub(crate) fn record(index: &SearchIndex, condition: Option<&Condition>, session: &mut DynContext<'_>) {
     let Some(graph) = session.graph.precise().filter(|_| !mutant!(IndexSearchNotRecorded)) else { return };
     for selection in Selection::of_any(index.entity, &index.labels, &[], condition) {
         graph.record_precise(PreciseRead::Selection(selection));
@@ -33,7 +36,7 @@ pub(super) fn record(index: &SearchIndex, condition: Option<&Condition>, session
 }
 
 /// Visits each covered entity once: those among `keys`, or else all.
-pub(super) async fn visit(
+pub(crate) async fn visit(
     index: &SearchIndex,
     keys: Option<&[EntityKey]>,
     session: &mut DynContext<'_>,
@@ -48,7 +51,7 @@ pub(super) async fn visit(
 }
 
 /// The entity of each key, if it exists and is covered.
-pub(super) async fn fetch(
+pub(crate) async fn fetch(
     index: &SearchIndex,
     keys: &[EntityKey],
     session: &mut DynContext<'_>,
@@ -128,7 +131,7 @@ async fn visit_page(
     Ok(())
 }
 
-pub(super) fn entity_bytes(entity: &Value) -> usize {
+pub(crate) fn entity_bytes(entity: &Value) -> usize {
     match entity {
         Value::Node(node) => node_bytes(node),
         Value::Relationship(relationship) => relationship_bytes(relationship),

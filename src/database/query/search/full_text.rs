@@ -5,18 +5,21 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    Candidate, EntityKey, FieldStatistics, Frequency, NAME, Scorer, SearchIndex, SearchKind, Statistics,
-    TextMatches, TextQuery, count_of,
-    entities::{FETCH_MAX, entity_bytes, fetch, record, view, visit},
-    index_named, lucene,
-    matching::has_text,
-};
 use crate::{
     Analyzer, EntityKind, Error, Map, Value,
     executor::DynContext,
     graph::Condition,
-    meter::{MemoryReservation, Meter},
+    model::{
+        meter::{MemoryReservation, Meter},
+        search_index::{SearchIndex, SearchKind},
+    },
+    search::{
+        Candidate, EntityKey, FieldStatistics, Frequency, NAME, Scorer, Statistics, TextMatches, TextQuery,
+        count_of,
+        entities::{FETCH_MAX, entity_bytes, fetch, record, view, visit},
+        index_named, lucene,
+        matching::has_text,
+    },
 };
 
 /// Rows in the first page of a search without a limit, which a later `LIMIT` often makes the only one.

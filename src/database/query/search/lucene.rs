@@ -2,8 +2,10 @@
 
 use std::{ops::Bound, sync::Arc};
 
-use super::Analyzer;
-use crate::{Error, excerpt::excerpt};
+use crate::{
+    Error,
+    model::{analyzer::Analyzer, excerpt::excerpt},
+};
 
 /// Leaves of one query, and groups inside one another.
 const LEAVES_MAX: usize = 1024;
@@ -15,27 +17,27 @@ const WHITESPACE: [char; 5] = [' ', '\t', '\n', '\r', '\u{3000}'];
 /// A tree of boolean clauses, whose leaves lie apart: each has statistics of its own.
 #[derive(Debug, Default)]
 pub struct TextQuery {
-    pub(super) clauses: Vec<Clause>,
+    pub(crate) clauses: Vec<Clause>,
     /// The terms, phrases and patterns, each in one property.
     pub leaves: Vec<Leaf>,
 }
 
 #[derive(Debug)]
-pub(super) struct Clause {
-    pub(super) occur: Occur,
-    pub(super) boost: f64,
-    pub(super) operand: Operand,
+pub(crate) struct Clause {
+    pub(crate) occur: Occur,
+    pub(crate) boost: f64,
+    pub(crate) operand: Operand,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Occur {
+pub(crate) enum Occur {
     Should,
     Must,
     MustNot,
 }
 
 #[derive(Debug)]
-pub(super) enum Operand {
+pub(crate) enum Operand {
     Leaf(usize),
     Group(Vec<Clause>),
 }
@@ -73,7 +75,7 @@ pub enum Glob {
     Many,
 }
 
-pub(super) fn parse(text: &str, fields: &[Arc<str>], analyzer: Analyzer) -> Result<TextQuery, Error> {
+pub(crate) fn parse(text: &str, fields: &[Arc<str>], analyzer: Analyzer) -> Result<TextQuery, Error> {
     let mut parser = Parser { text, rest: text, fields, analyzer, leaves: Vec::new() };
     let clauses = parser.clauses(None, 0)?;
     if parser.eat(Token::End) {

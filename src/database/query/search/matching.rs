@@ -6,8 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use super::{Analyzer, Glob, Matcher, Terms, TextQuery, Tick};
-use crate::{Error, Map};
+use crate::{
+    Error, Map,
+    model::analyzer::{Analyzer, Terms},
+    search::{Glob, Matcher, TextQuery, Tick},
+};
 
 /// How often a leaf occurs, in fractions of an [`OCCURRENCE`].
 pub type Frequency = u32;
@@ -40,7 +43,7 @@ impl TextQuery {
 }
 
 /// Whether an index of these fields has an entry for an entity.
-pub(super) fn has_text(fields: &[Arc<str>], properties: &Map) -> bool {
+pub(crate) fn has_text(fields: &[Arc<str>], properties: &Map) -> bool {
     fields.iter().any(|name| Analyzer::texts(properties.get(name)).next().is_some())
 }
 
@@ -52,7 +55,7 @@ impl Matcher {
     }
 
     /// How often it matches in a field.
-    pub(super) fn frequency(&self, terms: &Terms, tick: Tick<'_>) -> Result<Frequency, Error> {
+    pub(crate) fn frequency(&self, terms: &Terms, tick: Tick<'_>) -> Result<Frequency, Error> {
         if let Self::Phrase(phrase, slop) = self {
             return phrase_frequency(phrase, *slop, terms, tick);
         }

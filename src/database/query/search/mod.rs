@@ -5,47 +5,40 @@
 //!
 //! | module | is for |
 //! |---|---|
-//! | `definition` | indexes as the catalogue has them |
 //! | `reader` | what a search needs of an index |
 //! | `change_log` | which entities differ between an index and a snapshot |
 //! | `entities` | reads and scans the entities that an index covers |
-//! | `vector` | similarity, and the nearest neighbours |
-//! | `tokenizer` | from text to words |
-//! | `folding` | case, diacritics and width |
-//! | `analyzer` | from text to terms |
+//! | `vector` | the nearest neighbours |
 //! | `lucene` | from Lucene's query syntax to a tree |
 //! | `matching` | the frequency of a query's leaf in a text |
 //! | `bm25` | from frequencies to scores |
 //! | `full_text` | the cursor over a full-text search |
 
-mod analyzer;
 mod bm25;
 mod change_log;
-mod definition;
 mod entities;
-mod folding;
 mod full_text;
 mod lucene;
 mod matching;
 mod reader;
-mod tokenizer;
 mod vector;
 
 use std::time::Duration;
 
 pub use self::{
-    analyzer::{Analyzer, Language, Terms},
     bm25::{FieldStatistics, Scorer, Statistics},
     change_log::ChangeLog,
-    definition::{SearchIndex, SearchKind},
     lucene::{Glob, Leaf, Matcher, TextQuery},
     matching::{Frequency, OCCURRENCE, phrase_frequency},
     reader::{Candidate, EntityKey, IndexReader, SearchView, TextMatches, Tick},
-    tokenizer::character_classes_hash,
-    vector::Similarity,
 };
 pub(super) use self::{full_text::TextCursor, vector::nearest};
-use super::{EntityKind, Error, Value, excerpt::excerpt, graph::DynGraph};
+pub use crate::model::{
+    analyzer::{Analyzer, Language, Terms, tokenizer::character_classes_hash},
+    search_index::{SearchIndex, SearchKind},
+    similarity::Similarity,
+};
+use crate::{EntityKind, Error, Value, graph::DynGraph, model::excerpt::excerpt};
 
 /// The holder of a search's memory.
 const NAME: &str = "A search";
@@ -96,7 +89,7 @@ fn count_of(value: &Value, what: &str) -> Result<usize, Error> {
     count.ok_or_else(|| {
         Error::argument(format!(
             "{what} is a whole number from 0, not {}",
-            excerpt(&super::eval::show(value))
+            excerpt(&crate::model::text::show(value))
         ))
     })
 }

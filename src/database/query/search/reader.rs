@@ -23,7 +23,7 @@ impl EntityKey {
         Self { id, source: [0; 32] }
     }
 
-    pub(super) fn of(entity: &Value) -> Self {
+    pub(crate) fn of(entity: &Value) -> Self {
         match entity {
             Value::Node(node) => Self::of_node(node.id.0),
             Value::Relationship(relationship) => Self { id: relationship.id.0, source: relationship.start.0 },

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_graph::watch::{CacheLoad, CachedTable};
+use kotoba_graph::cache::{CacheLoad, CachedTable};
 use kotoba_node::handle::database::{DatabaseState, Phase};
 use kotoba_placement::PartitionId;
 use kotoba_rpc::types::resources::NoProjection;

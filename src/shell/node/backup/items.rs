@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, io::BufReader, path::Path};
 
 use kotoba_graph::{
     bulk::{self, ItemVisitor, Role},
+    cache::CachingStore,
     copy::{PAGE_BYTES, Record},
-    watch::CachingStore,
 };
 use kotoba_placement::{PartitionId, database::ControlState};
 use kotoba_rpc::error::{ClusterError, ErrorCode};

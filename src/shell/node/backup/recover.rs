@@ -20,7 +20,7 @@ use std::{
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId};
-use kotoba_graph::{self as graph, GraphMachine, numeric_id, snapshot, watch::CachingStore};
+use kotoba_graph::{self as graph, GraphMachine, cache::CachingStore, numeric_id, snapshot};
 use kotoba_placement::{
     LevelCommand, MetaGroup, MetaState, PartitionId, Register, Registers,
     database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId},

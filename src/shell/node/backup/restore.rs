@@ -5,7 +5,7 @@ use std::{io::BufReader, path::Path};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::Position;
 #[cfg(not(madsim))]
-use kotoba_graph::{bulk::HistoryDigest, watch::CachingStore};
+use kotoba_graph::{bulk::HistoryDigest, cache::CachingStore};
 use kotoba_graph::{
     cut::Cut,
     history::Retention,

@@ -8,12 +8,12 @@ use kotoba_consensus::raft::{GroupId, Index, Term};
 use kotoba_graph::{
     Cid, Effect, GraphError, GraphMachine, GraphOperation, Outcome, RequestId,
     bulk::Item,
+    cache::CachingStore,
     digest::full_digest,
     mvcc::reader::MvccReader,
     read::Entity,
     testing::{create_edge, create_node, node_cid, request, rows_of, update_edge, update_node},
     transaction::{Entry, RowKey, Write, advance_bytes, entry_bytes},
-    watch::CachingStore,
 };
 use kotoba_placement::{NodeId, Registers, partition_of};
 use kotoba_rpc::types::config::Tuning;

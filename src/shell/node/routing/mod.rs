@@ -199,7 +199,7 @@ impl Router {
         Ok(self.lookup(partition, &cids, Vec::new(), options).await?.generations)
     }
 
-    /// Like [`Self::live_generations`], for a cluster with transactions: see [`target_generation_at`](kotoba_graph::single::target_generation_at).
+    /// Like [`Self::live_generations`], for a cluster with transactions: see [`target_generation_at`](kotoba_graph::read::target::target_generation_at).
     pub async fn target_lives(
         &self,
         partition: PartitionId,

@@ -13,12 +13,12 @@ use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
     Cid, Kind, Marks, Properties, Value,
+    cache::{CacheLoad, CachedTable},
     copy::{PageReply, PageRequest},
     history::{Purge, Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
     read::{HistoryPage, IfTruncated, Page, PageOf},
     transaction::{Left, ReadScope},
-    watch::{CacheLoad, CachedTable},
 };
 use kotoba_placement::{PartitionId, database::LayoutId};
 use kotoba_rpc::error::ClusterError;
@@ -42,7 +42,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError>;
     /// The generations of nodes; 0 for one that is not live.
     fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError>;
-    /// The generations of edge targets, for edge writes: see [`target_generation_at`](kotoba_graph::single::target_generation_at).
+    /// The generations of edge targets, for edge writes: see [`target_generation_at`](kotoba_graph::read::target::target_generation_at).
     fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError>;
     /// For each generation that a node of this partition has started, whether it is still live.
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError>;

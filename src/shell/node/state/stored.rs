@@ -7,13 +7,13 @@ use kotoba_base::limits::ANSWER_BYTES_MAX;
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
     self as graph, Cid, Kind,
+    cache::{CacheLoad, CachedTable, CachingStore},
     copy::{self, PageReply, PageRequest},
     history::{self, Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
     read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, IfTruncated, Page, PageOf},
     sample, snapshot,
     transaction::{Left, ReadScope},
-    watch::{CacheLoad, CachedTable, CachingStore},
 };
 use kotoba_placement::{PartitionId, database::LayoutId};
 use kotoba_rpc::{
@@ -102,7 +102,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
         self.with_view(partition, |view| {
             let generation = |&(node, timestamp)| {
-                graph::single::target_generation_at(
+                graph::read::target::target_generation_at(
                     view,
                     self.group(partition),
                     node,

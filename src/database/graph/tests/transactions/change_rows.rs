@@ -4,11 +4,13 @@ use kotoba_txn::PropertySet;
 
 use super::*;
 use crate::{
-    cut::complete_below,
     level_entry,
-    mvcc::{Filter, ReadOp, ReadRequest, look},
-    read_set::ReadSet,
-    rows::{CHANGE, CLOCK, table_of},
+    read::{
+        closed::complete_below,
+        mvcc::{Filter, ReadOp, ReadRequest, look},
+        read_set::ReadSet,
+    },
+    state::rows::{CHANGE, CLOCK, table_of},
 };
 
 fn raise(partition: &mut Partition) {
@@ -83,7 +85,7 @@ fn a_snapshot_gives_the_same_change_rows() {
 #[test]
 fn a_restored_backup_keeps_its_history_and_begins_its_change_rows_anew() {
     let (original, store) = (upgraded(), MemoryStore::new());
-    let export = crate::snapshot::export_backup(original.bench.store.view(), GROUP).unwrap();
+    let export = crate::transfer::snapshot::export_backup(original.bench.store.view(), GROUP).unwrap();
     import(&store, GROUP, &mut Cursor::new(export.map(Result::unwrap).collect::<Vec<_>>().concat())).unwrap();
     let machine = GraphMachine::open(&store, GROUP).unwrap();
     assert_eq!(

@@ -4,11 +4,15 @@ use kotoba_store::graph_store::{Batch, clear_prefix};
 
 use super::*;
 use crate::{
-    cut::Cut,
-    guard::{CommitHeader, ConstraintSet, Deferred},
-    read::{Page, by_keys},
-    single::{Extras, Report, UNDECIDED, target_generation_at},
-    snapshot::import_cut,
+    read::{
+        Page, by_keys,
+        target::{UNDECIDED, target_generation_at},
+    },
+    state::{
+        guard::{CommitHeader, ConstraintSet, Deferred},
+        single::{Extras, Report},
+    },
+    transfer::{cut::Cut, snapshot::import_cut},
 };
 
 impl Partition {
@@ -237,7 +241,7 @@ fn a_search_uses_the_index_as_long_as_that_has_all() {
     let mut bench = partition.bench;
     bench.ok(update_node(node_cid("d"), "x", 2));
     let plain = bench.ok(create_node("plain")).cid;
-    let (store, one) = (crate::watch::CachingStore::new(bench.store), Value::Int(1));
+    let (store, one) = (crate::cache::CachingStore::new(bench.store), Value::Int(1));
     let first = store.by_index(GROUP, "x", &one, &Page::first(1)).unwrap().unwrap();
     let next = Page { after: first.resume, ..Page::first(9) };
     let rest = store.by_index(GROUP, "x", &one, &next).unwrap().unwrap();

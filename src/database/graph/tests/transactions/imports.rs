@@ -1,7 +1,7 @@
 //! An import's entry takes effect whole, or is refused and left to single operations.
 
 use super::*;
-use crate::import::ImportEntry;
+use crate::apply::import::ImportEntry;
 
 fn node_block(name: &str) -> Bytes {
     first(name).1.block.into()

@@ -3,7 +3,7 @@
 use kotoba_base::limits::TRANSACTION_CHUNK_BYTES;
 
 use super::*;
-use crate::transaction::transaction_leftovers;
+use crate::state::transaction::transaction_leftovers;
 
 fn partition() -> Partition {
     Partition { bench: Bench::at_level(FeatureLevel::STAGED_COMMITS), requests: 0 }

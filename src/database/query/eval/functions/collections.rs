@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{Environment, Function, Kind, list::items, string::count};
 use crate::{
     Error, Similarity, Value,
-    eval::{Key, ListBuilder, equal, order},
+    eval::{
+        ListBuilder,
+        environment::Environment,
+        functions::{Function, Kind, list::items, string::count},
+    },
+    model::compare::{Key, equal, order},
 };
 
 /// A function from a list to a list.

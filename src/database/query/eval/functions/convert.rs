@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
-        super::{error::Error, value::Value},
-        arithmetic::to_float,
-        equal, text, value_type,
-    },
-    Function, Kind, mismatch,
+use crate::{
+    eval::functions::{Function, Kind, mismatch},
+    model::value::to_float,
+    model::{compare::equal, error::Error, text, value::Value, value_type},
 };
 
 pub(super) const FUNCTIONS: &[Function] = &[

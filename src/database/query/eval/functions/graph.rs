@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::super::{
+use crate::{
+    eval::{
+        environment::Environment,
+        functions::{Function, Kind, mismatch},
+    },
+    model::{
         error::Error,
         value::{Map, Value},
     },
-    Environment, Function, Kind, mismatch,
 };
 
 const ENTITY: Kind = Kind::NODE.or(Kind::RELATIONSHIP);

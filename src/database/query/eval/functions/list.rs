@@ -1,11 +1,12 @@
 //! List functions.
 
-use super::{
-    super::{
-        super::{error::Error, value::Value},
+use crate::{
+    eval::{
         Items, ListBuilder, bounds,
+        environment::Environment,
+        functions::{Function, Kind, mismatch},
     },
-    Environment, Function, Kind, mismatch,
+    model::{error::Error, value::Value},
 };
 
 const SIZED: Kind = Kind::LIST.or(Kind::STRING).or(Kind::MAP);

@@ -2,12 +2,14 @@
 
 use std::cmp::Ordering;
 
-use super::{
-    super::{
-        super::{error::Error, excerpt::excerpt, value::Value},
-        arithmetic::{overflow, to_float},
+use crate::{
+    eval::{
+        arithmetic::overflow,
+        environment::Environment,
+        functions::{Function, Kind, mismatch},
     },
-    Environment, Function, Kind, mismatch,
+    model::value::to_float,
+    model::{error::Error, excerpt::excerpt, value::Value},
 };
 
 /// A function from float to float.

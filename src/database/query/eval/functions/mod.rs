@@ -17,9 +17,9 @@ mod time;
 use std::fmt;
 
 pub(crate) use self::apoc::validate;
-use super::{
-    super::{error::Error, meter::shallow_bytes, value::Value},
-    Environment, text,
+use crate::{
+    eval::Environment,
+    model::{error::Error, meter::shallow_bytes, text, value::Value},
 };
 
 /// The static type of an argument or a result, as a set of types.

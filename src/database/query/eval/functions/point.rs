@@ -1,11 +1,14 @@
 //! Spatial functions.
 
-use super::{
-    super::super::{
+use crate::{
+    eval::{
+        environment::Environment,
+        functions::{Function, Kind, math, mismatch},
+    },
+    model::{
         error::Error,
         value::{Map, Point, Value},
     },
-    Environment, Function, Kind, math, mismatch,
 };
 
 /// The Earth's radius in metres, as Neo4j has it.

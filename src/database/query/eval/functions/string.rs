@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::{
-    super::super::{error::Error, value::Value},
-    super::{ListBuilder, bounds},
-    Environment, Function, Kind, mismatch,
+use crate::{
+    eval::{
+        ListBuilder, bounds,
+        environment::Environment,
+        functions::{Function, Kind, mismatch},
+    },
+    model::{error::Error, value::Value},
 };
 
 /// A function from text to text.

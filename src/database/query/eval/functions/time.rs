@@ -1,7 +1,7 @@
 //! Temporal functions.
 
 use super::{Function, Implementation, Kind, string::text};
-use crate::{Value, temporal};
+use crate::{Value, model::temporal};
 
 const fn of_time(signature: &'static str, description: &'static str) -> Function {
     Function::with(signature, description, Implementation::Temporal)

@@ -27,7 +27,7 @@ use std::{
 use regex_automata::hybrid::dfa;
 
 use self::{automaton::Automaton, cache::Cache, meter::Meter, program::Program};
-use crate::{Error, Monitor, excerpt::excerpt};
+use crate::{Error, Monitor, model::excerpt::excerpt};
 
 /// Memory for compiled patterns that all statements of the process share.
 const SHARED_BYTES_MAX: usize = 16 << 20;

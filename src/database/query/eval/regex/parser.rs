@@ -8,7 +8,7 @@ use super::{
     ast::{Assertion, Atomic, Case, Node, Quantifier, Terminators, Tree},
     classes::{self, Repertoire},
 };
-use crate::excerpt::excerpt;
+use crate::model::excerpt::excerpt;
 
 const PATTERN_BYTES_MAX: usize = 64 << 10;
 

@@ -7,9 +7,8 @@ use super::super::{
     batch::{Batch, Column},
 };
 use crate::{
-    error::Error,
+    model::{error::Error, value::Value},
     plan::{Plan, Rollup, Slot},
-    value::Value,
 };
 
 const NAME: &str = "A subquery";

@@ -6,10 +6,9 @@ use super::{
     hops::find_taken,
 };
 use crate::{
-    error::Error,
-    graph::Direction,
+    model::{error::Error, requests::Direction, schema::EntityKind},
     plan::Expand,
-    projection::{DenseId, EntityKind, NO_ID},
+    projection::{DenseId, NO_ID},
 };
 
 pub(super) fn of(input: &Batch, expand: &Expand, step: Step<'_>) -> Result<Batch, Error> {

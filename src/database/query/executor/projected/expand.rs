@@ -8,9 +8,9 @@ use super::{
     reads::Far,
 };
 use crate::{
-    error::Error,
+    model::{error::Error, schema::EntityKind},
     plan::Traversal,
-    projection::{DenseId, EntityKind, Link, Projection},
+    projection::{DenseId, Link, Projection},
 };
 
 /// Links that are examined between two looks at the time slice.
@@ -159,7 +159,7 @@ impl Expanding {
                     closing.as_ref().map(|closing| (closing.relationship, EntityKind::Relationship, second)),
                 ];
                 for (slot, kind, ids) in new.into_iter().flatten().filter(|(slot, ..)| step.live.has(*slot)) {
-                    batch.set(slot, super::Column::Entities(kind, ids));
+                    batch.set(slot, crate::executor::batch::Column::Entities(kind, ids));
                 }
                 batch
             }

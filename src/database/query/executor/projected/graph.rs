@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use super::super::{BATCH, DynContext, Halt, Run, entities::Detail, expand::matches_node};
 use crate::{
-    error::Error,
-    graph::{Expansion, Hop, Page, Read, Unread},
-    projection::{DenseId, EntityKind, NO_ID},
-    value::{Node, NodeId, Value},
+    model::{
+        error::Error,
+        requests::{Expansion, Hop, Page, Read, Unread},
+        schema::EntityKind,
+        value::{Node, NodeId, Value},
+    },
+    projection::{DenseId, NO_ID},
 };
 
 impl DynContext<'_> {

@@ -19,7 +19,7 @@ use super::{
     scan::Pages,
 };
 use crate::{
-    error::Error,
+    model::error::Error,
     plan::{Expr, Seek},
     projection::DenseId,
 };

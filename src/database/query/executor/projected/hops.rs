@@ -5,11 +5,9 @@ use super::{
     Step,
 };
 use crate::{
-    error::Error,
-    graph::Direction,
-    plan::{Expand, Slot, near_ends},
-    projection::{Adjacency, DenseId, End, EntityKind, Link, ListId, NO_ID, Projection, Tag},
-    value::Value,
+    model::{error::Error, requests::Direction, schema::EntityKind, value::Value},
+    plan::{Expand, Slot},
+    projection::{Adjacency, DenseId, End, Link, ListId, NO_ID, Projection, Tag, lookup::near_ends},
 };
 
 /// Nodes whose lists are prefetched together. More would push the first ones out of the CPU's cache and TLB.

@@ -21,8 +21,9 @@ use super::{
     batch::{Batch, Column},
 };
 use crate::{
+    model::schema::EntityKind,
     plan::{Projected, Slot, SlotSet},
-    projection::{DenseId, EntityKind},
+    projection::DenseId,
 };
 
 /// An operator's position in its current input batch.

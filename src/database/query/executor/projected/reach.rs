@@ -11,11 +11,10 @@ use super::{
     reads::Far,
 };
 use crate::{
-    error::Error,
-    meter::MemoryReservation,
+    model::{error::Error, meter::MemoryReservation, schema::EntityKind},
     parser::ast::Length,
     plan::Expand,
-    projection::{DenseId, EntityKind, Projection, Tag},
+    projection::{DenseId, Projection, Tag},
 };
 
 const NAME: &str = "A path of many steps";

@@ -12,9 +12,13 @@ use kotoba_base::hashed::HashSet;
 
 use super::{super::batch::Column, Step, hops::Hops};
 use crate::{
-    graph::{Condition, Expansion, NodeFilter, PreciseRead, Read, Selection},
+    graph::{Condition, PreciseRead, Selection},
+    model::{
+        requests::{Expansion, NodeFilter, Read},
+        schema::EntityKind,
+    },
     plan::{Expand, Scan, Seek},
-    projection::{DenseId, EntityKind, NO_ID},
+    projection::{DenseId, NO_ID},
 };
 
 /// Entities and keys that a statement reports one by one. Most transactions that could write never do.

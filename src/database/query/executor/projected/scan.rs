@@ -6,10 +6,9 @@ use super::{
     sorted_scan::SortedNodes,
 };
 use crate::{
-    error::Error,
-    meter::MemoryReservation,
+    model::{error::Error, meter::MemoryReservation, schema::EntityKind},
     plan::Scan,
-    projection::{DenseId, EntityKind, Projection, Table, Tag},
+    projection::{DenseId, Projection, Table, Tag},
 };
 
 /// The entities of a scan, page by page.

@@ -16,13 +16,10 @@ use super::{
     scan::Pages,
 };
 use crate::{
-    error::Error,
-    eval::equal,
     graph::Condition,
-    meter::MemoryReservation,
+    model::{compare::equal, error::Error, meter::MemoryReservation, value::Value},
     plan::{Expr, IndexOrder, IndexScan, Seek},
     projection::{Bounds, DenseId},
-    value::Value,
 };
 
 const NAME: &str = "A look-up by values";

@@ -14,12 +14,11 @@ use super::{
     reads::Far,
 };
 use crate::{
-    error::Error,
     eval::Values,
+    model::{error::Error, schema::EntityKind, value::Value},
     parser::ast::{Length, Shortest},
     plan::Expand,
-    projection::{DenseId, EntityKind, NO_ID},
-    value::Value,
+    projection::{DenseId, NO_ID},
 };
 
 const NAME: &str = "shortestPath()";

@@ -4,7 +4,10 @@
 //! has cost as much as sorting the label's nodes.
 
 use super::{super::Run, scan::Pages};
-use crate::{error::Error, meter::MemoryReservation, projection::DenseId};
+use crate::{
+    model::{error::Error, meter::MemoryReservation},
+    projection::DenseId,
+};
 
 const NAME: &str = "A scan";
 /// Nodes that are examined at a time. The first batch has about as many, and each further one doubles.

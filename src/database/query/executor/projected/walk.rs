@@ -9,11 +9,10 @@ use super::{
     reads::Far,
 };
 use crate::{
-    error::Error,
-    meter::MemoryReservation,
+    model::{error::Error, meter::MemoryReservation, schema::EntityKind},
     parser::ast::Length,
     plan::Expand,
-    projection::{DenseId, EntityKind, NO_ID, Projection, Tag},
+    projection::{DenseId, NO_ID, Projection, Tag},
 };
 
 /// Steps of a path that are searched for a repeated relationship. Later ones are in a hash set.

@@ -13,8 +13,8 @@ pub(super) use self::{
     reachability::{NodeBitmap, Reachability},
 };
 use crate::{
+    model::value::{Node, NodeId, Relationship, RelationshipId},
     projection::DenseId,
-    value::{Node, NodeId, Relationship, RelationshipId},
 };
 
 /// A node or a relationship, as a source represents it.

@@ -8,7 +8,7 @@ use std::hash::Hash;
 use kotoba_base::hashed::{HashMap, HashSet};
 
 use super::{Entity, Neighbour};
-use crate::{graph::Direction, projection::DenseId};
+use crate::{model::requests::Direction, projection::DenseId};
 
 #[derive(Debug)]
 pub(crate) struct Reachability<R: Entity, N: Entity, V = HashSet<<N as Entity>::Id>> {

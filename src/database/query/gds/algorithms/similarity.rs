@@ -13,13 +13,14 @@ use kotoba_algorithms::{
 
 use super::{Algorithm, Footprint, Invocation, Kernel, Mode, Output, Product};
 use crate::{
-    Error, Value, excerpt,
+    Error, Value,
     gds::{
         Name,
         column::Column,
         distribution::SIMILARITIES,
         view::{View, Weights},
     },
+    model::excerpt::excerpt,
     procedures::{
         handler::Fields,
         options::Options,

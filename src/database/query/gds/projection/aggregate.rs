@@ -11,9 +11,9 @@ use super::{
 use crate::{
     Error, Map, Statement, Value,
     effect::operators,
-    excerpt,
     executor::{DynContext, NestedStatement},
     gds::{Name, catalog::SourceKind, job::Stopwatch, named_graph::NamedGraph, resolver},
+    model::excerpt::excerpt,
     plan::Operator,
     procedures::{
         handler::{Call, CallResult, rows},

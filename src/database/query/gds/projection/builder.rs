@@ -11,14 +11,16 @@ use kotoba_base::hashed::HashMap;
 
 use crate::{
     Error, Value,
-    eval::kind_name,
-    excerpt,
     gds::{
         Name,
         column::Column,
         named_graph::{NamedGraph, NodeProperty, Relationships},
     },
-    meter::{MemoryReservation, Meter},
+    model::{
+        excerpt::excerpt,
+        meter::{MemoryReservation, Meter},
+        text::kind_name,
+    },
     procedures::values::{as_float, failed, items_of},
 };
 

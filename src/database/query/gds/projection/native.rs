@@ -10,10 +10,10 @@ use super::{
     specification::{Element, Orientation, Specification},
 };
 use crate::{
-    EntityRef, Error, Map, NodeFilter, Projection, Read, Schema, Unread, Value, excerpt,
+    EntityRef, Error, Map, NodeFilter, Projection, Read, Schema, Unread, Value,
     executor::DynContext,
     gds::named_graph::NamedGraph,
-    meter::Meter,
+    model::{excerpt::excerpt, meter::Meter},
     procedures::values::failed,
     projection::{Cell, DenseId, Table},
 };

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use super::{builder::Builder, check_repeatable, dangling, job_options};
 use crate::{
-    Effect, Error, Map, Value, excerpt,
+    Effect, Error, Map, Value,
     executor::{DynContext, NestedCursor, NestedStatement},
     gds::{
         Name,
         named_graph::{ALL, NamedGraph},
     },
+    model::excerpt::excerpt,
     procedures::{
         options::{Options, names_of},
         values::{as_integer, failed, texts},

@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::builder::Aggregation;
 use crate::{
-    Error, Map, Value, excerpt,
+    Error, Map, Value,
     gds::{Name, named_graph::ALL},
+    model::excerpt::excerpt,
     procedures::{
         options::Options,
         values::{as_float, failed, items_of, map, text},

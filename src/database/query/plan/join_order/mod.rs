@@ -14,17 +14,18 @@ mod sorted;
 use std::{collections::BTreeSet, sync::Arc};
 
 use self::search::{Step, cheapest_order};
-use super::{
-    super::{
-        graph::{Counted, Schema, Unread},
-        parser::ast::{LabelExpression, Quantifier},
-        projection::Projection,
+use crate::{
+    graph::Schema,
+    model::requests::{Counted, Unread},
+    parser::ast::{LabelExpression, Quantifier},
+    plan::{
+        Access, Expand, Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Plan,
+        Properties, RowOrder, Segment, Slot, SlotSet, StepCondition, live_slots,
+        predicate::{Predicate, Test},
+        row_order::reorders,
+        statistics::Statistics,
     },
-    Access, Expand, Expr, Operator, Pattern, PatternNode, PatternPath, PatternRelationship, Plan, Properties,
-    RowOrder, Segment, Slot, SlotSet, StepCondition, live_slots,
-    predicate::{Predicate, Test},
-    row_order::reorders,
-    statistics::Statistics,
+    projection::Projection,
 };
 
 /// A cardinality estimator.

@@ -5,12 +5,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
+    model::schema::EntityKind,
     plan::{
         Expr, Pattern, PatternRelationship, Slot, SlotSet,
         predicate::{Predicate, Test},
         statistics::{Statistics, Subject, list_items},
     },
-    projection::EntityKind,
 };
 
 /// Sets of parts that are kept for each size: all of them up to about ten relationships.

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     eval::function,
-    graph::Counted,
+    model::requests::Counted,
     parser::ast::Shortest,
     plan::{
         Expr, Operator, Page, RowOrder, SortKey,

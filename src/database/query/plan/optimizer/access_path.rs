@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use crate::{
     graph::Schema,
+    model::schema::EntityKind,
     plan::{
         Access, Expr, IndexOrder, IndexScan, Projected, Scan, Seek,
         predicate::{Predicate, Test},
         statistics::{Statistics, Subject},
     },
-    projection::{EntityKind, IndexKey, Projection},
+    projection::{IndexKey, Projection},
 };
 
 /// Entities below which no index is asked for.

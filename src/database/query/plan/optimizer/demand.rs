@@ -5,7 +5,7 @@
 
 use crate::{
     eval::{Aggregate, AggregateKind},
-    graph::Direction,
+    model::requests::Direction,
     plan::{
         Expand, Expr, Operator, Plan, Projected, Rollup, Slot, SlotSet, SortKey, Traversal,
         paging::first_computed,

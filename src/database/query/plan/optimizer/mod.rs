@@ -29,8 +29,9 @@ pub(crate) use self::{
 };
 use super::{Operator, Plan, SlotSet, join_order::Planner, live_slots};
 use crate::{
-    graph::{Counted, Schema},
-    projection::{EntityKind, IndexKey, Projection},
+    graph::Schema,
+    model::{requests::Counted, schema::EntityKind},
+    projection::{IndexKey, Projection},
 };
 
 /// A plan for a projection.

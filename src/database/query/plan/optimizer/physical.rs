@@ -6,12 +6,12 @@ use std::{collections::VecDeque, sync::Arc};
 
 use super::access_path::{AccessPaths, WantedOrder};
 use crate::{
+    model::schema::EntityKind,
     parser::ast::Shortest,
     plan::{
         Expand, Expr, IndexOrder, Operator, Plan, Projected, Properties, RowOrder, Scan, ShortestPath, Slot,
         Traversal, row_order::reorders,
     },
-    projection::EntityKind,
 };
 
 /// Operators that are still to be replaced, each with the order that it has to keep.

@@ -9,9 +9,9 @@ use super::fragment_text::{PARTS_MAX, Writer};
 use crate::{
     eval::{Aggregate, AggregateKind},
     fragment::Fragment,
+    model::value::{Map, Value},
     parser::ast::Arithmetic,
     plan::{Access, Expr, Gather, Names, Operator, Plan, Slot, SortKey},
-    value::{Map, Value},
 };
 
 /// Changes the plan of a statement that only reads, where that helps.

@@ -1,8 +1,8 @@
 //! Simplifies the partial sorts of a solved plan. A scan of nodes can return them sorted, and so stop after its first rows.
 
 use crate::{
+    model::schema::EntityKind,
     plan::{Access, Expr, Operator, Plan, Projected, SortKey},
-    projection::EntityKind,
 };
 
 pub(crate) fn use_sorted_scans(plan: &mut Plan) {

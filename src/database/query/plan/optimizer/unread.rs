@@ -1,7 +1,7 @@
 //! Finds the hops on a store whose nodes or relationships are used only by identity. The graph need not fetch their contents.
 
 use crate::{
-    graph::Unread,
+    model::requests::Unread,
     plan::{Expand, Operator, Rollup, Slot},
 };
 

@@ -7,10 +7,7 @@ use std::{fs::File, io::BufReader, path::Path};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::Index;
-use kotoba_graph::{
-    cut::{Cut, complete_below},
-    snapshot::ImportError,
-};
+use kotoba_graph::{cut::Cut, read::closed::complete_below, snapshot::ImportError};
 use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_graph::{self as graph, GraphMachine, watch::CachingStore};
+use kotoba_graph::{self as graph, GraphMachine, cache::CachingStore};
 use kotoba_rpc::types::config::StoreTuning;
 use kotoba_store::graph_store::{GraphStore, StoreError, TablesOptions, TablesStore};
 use tokio::time::Instant;

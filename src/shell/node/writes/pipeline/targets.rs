@@ -10,7 +10,7 @@ use std::{
 };
 
 use kotoba_db_cluster_proto::v1::{self, ClientResponse};
-use kotoba_graph::{Cid, single::UNDECIDED};
+use kotoba_graph::{Cid, read::target::UNDECIDED};
 use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;

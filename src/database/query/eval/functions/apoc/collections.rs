@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::super::{Body, Environment, Function, Kind, collections, list::items, mismatch};
 use crate::{
     Error, Value,
-    eval::{Key, ListBuilder, equal, holds},
+    eval::{
+        ListBuilder,
+        environment::Environment,
+        functions::{Body, Function, Kind, collections, list::items, mismatch},
+        holds,
+    },
+    model::compare::{Key, equal},
     parser::ast::Comparison,
     procedures::values::{as_float, count, list},
 };

@@ -1,10 +1,13 @@
 //! `apoc.date`.
 
-use super::super::{Environment, Function, Kind, mismatch, string::text};
 use crate::{
-    Error, Value, Zone, excerpt,
+    Error, Value, Zone,
+    eval::{
+        environment::Environment,
+        functions::{Function, Kind, mismatch, string::text},
+    },
+    model::{excerpt::excerpt, temporal},
     procedures::values::{self, as_integer},
-    temporal,
 };
 
 pub(in super::super) const FUNCTIONS: &[Function] = &[

@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
-use super::super::{Environment, Function, Kind, mismatch, string::text};
 use crate::{
     Error, Value,
-    eval::{bounds, text::to_text},
-    meter::ScopedReservation,
+    eval::{
+        bounds,
+        environment::Environment,
+        functions::{Function, Kind, mismatch, string::text},
+    },
+    model::{meter::ScopedReservation, text::to_text},
 };
 
 /// Memory while JSON is parsed and converted: a map allocates at least one tree node in each form.

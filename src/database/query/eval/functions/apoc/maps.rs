@@ -2,14 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    super::{Body, Environment, Function, Kind, list::items, mismatch, string::text},
-    entries,
-};
 use crate::{
     Error, Map, Value,
-    eval::to_text,
-    meter::shallow_bytes,
+    eval::{
+        environment::Environment,
+        functions::{Body, Function, Kind, apoc::entries, list::items, mismatch, string::text},
+    },
+    model::{meter::shallow_bytes, text::to_text},
     procedures::{
         options::Options,
         values::{list, map},

@@ -8,14 +8,17 @@ pub(super) mod strings;
 
 use std::sync::Arc;
 
-use super::{
-    Environment, Function, Kind, mismatch,
-    string::{text, uuid},
-};
 use crate::{
     Error, Map, Node, NodeId, Relationship, RelationshipId, Value,
-    eval::{label_names, show, value_type::simple_name},
-    excerpt::excerpt,
+    eval::{
+        environment::Environment,
+        functions::{
+            Function, Kind, mismatch,
+            string::{text, uuid},
+        },
+        label_names,
+    },
+    model::{excerpt::excerpt, text::show, value_type::simple_name},
     procedures::{KERNEL_VERSION, options::names_of, values::map},
 };
 

@@ -1,7 +1,13 @@
 //! `apoc.text`.
 
-use super::super::{Environment, Function, Kind, list::items, string::text};
-use crate::{Error, Value, eval::bounds};
+use crate::{
+    Error, Value,
+    eval::{
+        bounds,
+        environment::Environment,
+        functions::{Function, Kind, list::items, string::text},
+    },
+};
 
 pub(in super::super) const FUNCTIONS: &[Function] = &[
     Function::new("apoc.text.capitalize(s)", "with the first letter in upper case", |a, _| {

@@ -1,0 +1,64 @@
+//! Writes records to a partition that is being loaded. It takes them from its founding until its next seal.
+//!
+//! Every version gets an explicit timestamp and a change row. The partition also adds up what the versions contribute to the digests
+//! of their sources.
+
+use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::{GroupId, Index, Position};
+use kotoba_placement::database::SealEpoch;
+use kotoba_store::graph_store::{Batch, GraphStore, StoreError};
+use kotoba_txn::{Outcome, Timestamp};
+
+use super::Record;
+use crate::{
+    Cid,
+    apply::Applying,
+    state::{
+        changes::Activation,
+        content,
+        digest::{id_sum, row_sum, version_sum},
+        guard::Defined,
+        horizon::Sweep,
+        layout, level,
+        overlay::Before,
+        rows::{self, Applied, Creation, VersionItem, When},
+        seal::Seal,
+        session::Sessions,
+        stored::{Builder, Stored},
+    },
+};
+
+/// The row of the sum, which only a partition that is being loaded has.
+pub(crate) fn key(group: GroupId) -> Vec<u8> {
+    rows::key(group, rows::SEAL, &[b"l"])
+}
+
+pub(crate) fn parse(row: &[u8]) -> Result<u128, StoreError> {
+    row.try_into().map(u128::from_le_bytes).map_err(|_| StoreError::Damaged("the sum of a load"))
+}
+
+/// Gives a partition that a copy will fill its first state. Returns its digest.
+///
+/// # Errors
+/// If the store fails.
+pub fn create_target<S: GraphStore>(
+    store: &S,
+    group: GroupId,
+    position: Position,
+) -> Result<u128, StoreError> {
+    let (level, activation) =
+        (FeatureLevel::COMMIT_IDS, Activation { index: Index::ZERO, floor: Timestamp::ZERO });
+    let (mut batch, mut digest) = (Batch::new(), 0_u128);
+    for (key, row) in [
+        (level::key(group), level::row_with(level, Some(activation)).into()),
+        (Seal::key(group), Seal { epoch: SealEpoch::LOADING, timestamp: Timestamp::ZERO }.encode()),
+        (key(group), 0_u128.to_le_bytes().into()),
+    ] {
+        digest = digest.wrapping_add(row_sum(&key, &row));
+        batch.put(key, row);
+    }
+    batch.put(layout::key(group), layout::ROW);
+    batch.put(Applied::key(group), Applied { position, digest }.encode());
+    store.commit(batch).map(|()| digest)
+}

@@ -1,0 +1,53 @@
+//! Copies into the partitions of a running cluster, from feature level 10: branches, restores and repartitioning.
+//! `docs/internals/databases.md` has the protocol.
+//!
+//! | module | role |
+//! |---|---|
+//! | `record` | what is copied, and which target gets it |
+//! | `pin` | keeps a source append-only while it is read |
+//! | `page` | reads a source |
+//! | `load` | writes a target |
+//! | `copier` | the order of these steps |
+
+mod copier;
+pub(crate) mod load;
+mod page;
+pub(crate) mod pin;
+mod record;
+
+use bytes::Bytes;
+use kotoba_placement::database::LayoutId;
+use kotoba_store::graph_store::StoreError;
+use kotoba_txn::{Outcome, Timestamp};
+use serde::{Deserialize, Serialize};
+
+pub use self::{
+    copier::{Copier, Step},
+    load::create_target,
+    page::{PAGE_BYTES, Page, PageReply, PageRequest, Pass, read_page},
+    pin::oldest_pin,
+    record::{Entries, Record},
+};
+pub use crate::state::session::SessionCopy;
+use crate::{
+    apply::Applying,
+    model::command::{self, KIND_COPY},
+    state::session::Sessions,
+};
+
+/// A log entry of a copy. Each is idempotent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyEntry {
+    /// Pins a source for a copy, and raises its clock to an issued timestamp.
+    Pin(LayoutId, Timestamp),
+    /// Removes the pins of the copies below this one.
+    Release(LayoutId),
+    /// The outcome is `Refused` if the partition is not being loaded, or a record does not fit.
+    Load(Vec<Record>),
+}
+
+impl CopyEntry {
+    pub fn encode(&self) -> Bytes {
+        command::prefixed(KIND_COPY, self, &[])
+    }
+}
