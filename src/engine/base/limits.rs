@@ -67,10 +67,6 @@ pub const CLIENT_ID_BYTES_MAX: usize = 256;
 pub const VALUE_DEPTH_MAX: usize = 30;
 /// Outcomes a partition remembers per client.
 pub const SESSION_OUTCOMES_MAX: usize = 4096;
-/// Bytes of one group's rows in the write buffer in front of the graph store, including overhead.
-pub const STORE_BUFFER_GROUP_BYTES_MAX: usize = 512 << 10;
-/// Bytes of all groups' rows in a node's write buffer.
-pub const STORE_BUFFER_BYTES_MAX: usize = 32 << 20;
 /// Partitions of one cluster.
 pub const PARTITIONS_MAX: u32 = 4096;
 /// Partitions of a database other than `neo4j`.

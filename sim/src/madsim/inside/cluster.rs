@@ -10,9 +10,7 @@ use std::{
 
 use kotoba_db_cluster::{
     ClusterConfig, FeatureLevel, FullCopy, KotobaCluster, NodeId, RaftTuning, ReplicationConfig,
-    ResourceLimits, Tuning,
-    error::ClusterError,
-    storage::graph_store::{RedbStore, StoreError},
+    ResourceLimits, Tuning, error::ClusterError, storage::graph_store::StoreError,
 };
 use madsim::{
     plugin::simulator, rand::Rng as _, runtime::Handle, task::NodeId as MachineId, time::TimeHandle,
@@ -28,7 +26,7 @@ use super::{
     overseer::Overseer,
     profile::Profile,
     regions::Region,
-    store::{AuditedStore, StoreDamage},
+    store::{AuditedStore, BufferedStore, RedbStore, StoreDamage},
     stream::Stream,
     transactions::leftovers::Stores,
     wire::Wires,
@@ -550,7 +548,13 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
     let store = store.map_err(|error| ClusterError::Unavailable(error.to_string()))?;
     let shown = plan.profile.transactions.then(|| plan.stores.show(format!("n{}", plan.number), &store));
     let flush_every = plan.small.and_then(|small| small.flush_every);
-    node.add_database(AuditedStore::new(store, plan.overseer.clone(), &plan.profile, flush_every)).await?;
+    node.add_database(BufferedStore::new(AuditedStore::new(
+        store,
+        plan.overseer.clone(),
+        &plan.profile,
+        flush_every,
+    )))
+    .await?;
     node.start(plan.address).await?;
     Ok((node, shown))
 }

@@ -6,12 +6,9 @@
 //! lost too; [`GraphStore::persist`] says when the log may be compacted.
 
 mod batch;
-mod buffered;
 #[cfg(feature = "node")]
 mod key_length;
 mod memory;
-#[cfg(feature = "redb")]
-mod redb;
 #[cfg(feature = "node")]
 mod tables;
 #[cfg(test)]
@@ -19,13 +16,10 @@ mod tests;
 
 #[doc(hidden)]
 pub use self::batch::{Change, Known};
-#[cfg(feature = "redb")]
-pub use self::redb::{RedbStore, RedbView};
 #[cfg(feature = "node")]
 pub use self::tables::{TablesStore, TablesView};
 pub use self::{
     batch::{Batch, BatchIntoIter},
-    buffered::{BufferedStore, BufferedView},
     memory::{MemoryStore, MemoryView},
 };
 #[cfg(feature = "node")]

@@ -337,26 +337,27 @@ fn command_of(entry: &Entry) -> &[u8] {
     }
 }
 
-#[cfg(all(test, feature = "redb"))]
+#[cfg(test)]
 mod tests {
     use kotoba_consensus::raft::Term;
-    use kotoba_store::graph_store::RedbStore;
+    use kotoba_store::graph_store::{TablesOptions, TablesStore};
 
     use super::*;
 
     #[test]
     fn a_state_that_was_forgotten_does_not_come_back_in_a_crash() {
-        let [directory, crashed] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-        let store = RedbStore::open(directory.path(), 1 << 20).unwrap();
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let open = || TablesStore::open(&directory.path().join("tables"), &TablesOptions::default()).unwrap();
+        let store = open();
         let (group, position) = (GroupId(3), Position::new(Index(6), Term(2)));
         let mut batch = StoreBatch::new();
         batch.put(Applied::key(group), Applied { position, digest: 7 }.encode());
         store.commit(batch).unwrap();
         store.persist().unwrap();
         forget(&store, group).unwrap();
-        // Copy only what has reached the file.
-        std::fs::copy(directory.path().join("graph.redb"), crashed.path().join("graph.redb")).unwrap();
-        let store = RedbStore::open(crashed.path(), 1 << 20).unwrap();
+        // A store that is dropped loses what it has not persisted.
+        drop(store);
+        let store = open();
         assert!(graph::applied(&store, group).unwrap().is_none());
     }
 }

@@ -33,7 +33,7 @@ use kotoba_rpc::{
     },
     wire::convert,
 };
-use kotoba_store::graph_store::{BufferedStore, GraphStore};
+use kotoba_store::graph_store::GraphStore;
 use tokio::task::JoinHandle;
 
 use super::{
@@ -367,7 +367,7 @@ impl KotobaCluster {
                 format!("node {} was started before, its store cannot be changed", self.shared.node_id);
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         }
-        self.loader = Some(launch::loader(move |_, _| Ok(BufferedStore::new(database))));
+        self.loader = Some(launch::loader(move |_, _| Ok(database)));
         Ok(())
     }
 

@@ -13,12 +13,13 @@ use kotoba_db_cluster::{
     graph::{applied, transaction::transaction_leftovers},
     placement::{PartitionId, database::LayoutId},
     raft::GroupId,
-    storage::graph_store::{GraphStore as _, KeyRange, Order, ReadView as _, RedbStore},
+    storage::graph_store::{GraphStore as _, KeyRange, Order, ReadView as _},
     txn::Record,
 };
 use madsim::time::{TimeHandle, sleep};
 
 use super::super::cluster::Cluster;
+use super::super::store::RedbStore;
 use crate::check::{Check, Verdict, Violation};
 
 /// Time for leaders to remove what is left, and for nodes to hand that to their stores.

@@ -1,8 +1,4 @@
-//! A write-back buffer in front of a graph store.
-//!
-//! An LSM tree keeps every version of a row until compaction, and pays for each. A state machine overwrites a few rows with every
-//! batch (the applied position, the session) and deletes others soon after writing them (outcomes that the client has
-//! acknowledged). The buffer updates such rows in place, and the underlying store receives only their latest state.
+//! A write-back buffer in front of redb, which stands in for the default store's and makes a run faster.
 //!
 //! A group's rows are flushed in one batch, so the underlying store always holds the group as of one of its commits. Rows lost in
 //! a crash are reapplied from the Raft log.
@@ -16,39 +12,38 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::{
-    InsertAll as _,
-    limits::{STORE_BUFFER_BYTES_MAX, STORE_BUFFER_GROUP_BYTES_MAX},
-};
-use kotoba_consensus::raft::GroupId;
-
-use super::{
+use kotoba_base::InsertAll as _;
+use kotoba_db_cluster::raft::GroupId;
+use kotoba_db_cluster::storage::graph_store::{
     Batch, Change, GraphStore, KeyRange, Known, Order, PersistProgress, ReadView, StoreError, StoreMetrics,
     Visitor,
 };
 
+/// The bytes that are buffered for one group, and for all.
+const GROUP_BYTES_MAX: usize = 512 << 10;
+const BYTES_MAX: usize = 32 << 20;
 /// The memory overhead of a row, in bytes.
 const ROW_OVERHEAD_BYTES: usize = 96;
 
 /// A store behind a write buffer. Clones share both.
 #[derive(Clone, Debug)]
-pub struct BufferedStore<S> {
+pub(in crate::madsim) struct BufferedStore<S> {
     below: S,
     buffer: Arc<RwLock<Buffer>>,
 }
 
 /// A snapshot of a [`BufferedStore`].
 #[derive(Clone, Debug)]
-pub struct BufferedView<V> {
+pub(in crate::madsim) struct BufferedView<V> {
     below: V,
     groups: Groups,
 }
 
-pub(super) type GroupKey = [u8; 4];
+type GroupKey = [u8; 4];
 type Groups = Arc<BTreeMap<GroupKey, Arc<GroupRows>>>;
 
 #[derive(Debug, Default)]
-pub(super) struct Buffer {
+struct Buffer {
     groups: Groups,
     bytes: usize,
     /// The underlying store failed. Its contents are unknown, so nothing more may be written to it.
@@ -80,7 +75,7 @@ fn group_of(key: &[u8]) -> GroupKey {
 impl<S: GraphStore> BufferedStore<S> {
     /// Wraps a store in a write buffer.
     #[must_use]
-    pub fn new(below: S) -> Self {
+    pub(in crate::madsim) fn new(below: S) -> Self {
         Self { below, buffer: Arc::default() }
     }
 
@@ -89,12 +84,12 @@ impl<S: GraphStore> BufferedStore<S> {
         self.buffer.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn write(&self) -> RwLockWriteGuard<'_, Buffer> {
+    fn write(&self) -> RwLockWriteGuard<'_, Buffer> {
         self.buffer.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Flushes these groups' rows to the underlying store as one batch.
-    pub(super) fn flush(&self, buffer: &mut Buffer, groups: &[GroupKey]) -> Result<(), StoreError> {
+    fn flush(&self, buffer: &mut Buffer, groups: &[GroupKey]) -> Result<(), StoreError> {
         if let Some(error) = &buffer.failed {
             return Err(error.clone());
         }
@@ -305,11 +300,11 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
             return self.flush(&mut buffer, &all);
         }
         if let Some(group) = touched
-            && buffer.bytes_of(&group) > STORE_BUFFER_GROUP_BYTES_MAX
+            && buffer.bytes_of(&group) > GROUP_BYTES_MAX
         {
             self.flush(&mut buffer, &[group])?;
         }
-        while buffer.bytes > STORE_BUFFER_BYTES_MAX
+        while buffer.bytes > BYTES_MAX
             && let Some(group) = buffer.fullest()
         {
             self.flush(&mut buffer, &[group])?;
@@ -342,7 +337,8 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
     }
 
     fn figures(&self) -> StoreMetrics {
-        let below = self.below.figures();
-        StoreMetrics { buffered_bytes: below.buffered_bytes + self.read().bytes as u64, ..below }
+        let mut figures = self.below.figures();
+        figures.buffered_bytes += self.read().bytes as u64;
+        figures
     }
 }

@@ -1,5 +1,8 @@
 //! A node's graph store: it tells the overseer what is durable, and can flush lazily like the default store.
 
+mod buffered;
+mod redb;
+
 use std::{
     collections::BTreeMap,
     ops::ControlFlow,
@@ -11,12 +14,13 @@ use kotoba_db_cluster::{
     graph,
     raft::{GroupId, Index},
     storage::graph_store::{
-        Batch, GraphStore, KeyRange, Order, PersistProgress, ReadView, RedbStore, RedbView, StoreError,
-        StoreMetrics, Visitor,
+        Batch, GraphStore, KeyRange, Order, PersistProgress, ReadView, StoreError, StoreMetrics, Visitor,
     },
 };
 use madsim::plugin::{node, simulator};
 
+use self::redb::RedbView;
+pub(super) use self::{buffered::BufferedStore, redb::RedbStore};
 use super::{capacity::REPLICA_BYTES, disk::Disks, overseer::Overseer, profile::Profile, swarm::Feature};
 
 /// The applied index of each group that has a state.

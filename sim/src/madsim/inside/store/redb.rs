@@ -12,20 +12,21 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_runtime::fs::{self, File, FileExt as _, OpenOptions};
+use kotoba_db_cluster::{
+    runtime::fs::{self, File, FileExt as _, OpenOptions},
+    storage::graph_store::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, StoreMetrics, Visitor},
+};
 use redb::{
     BackendError, Database, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _,
     StorageBackend, TableDefinition, TransactionError,
 };
-
-use super::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, StoreMetrics, Visitor};
 
 const FILE: &str = "graph.redb";
 const ROWS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("graph");
 
 /// A graph store in a directory of its own. Clones share it.
 #[derive(Clone, Debug)]
-pub struct RedbStore {
+pub(in crate::madsim) struct RedbStore {
     database: Arc<Database>,
     file: Arc<File>,
     /// The state as of now, opened when it is first read and replaced by the next commit.
@@ -34,7 +35,7 @@ pub struct RedbStore {
 
 /// A snapshot of a [`RedbStore`]. Pages it can see are kept until it is dropped.
 #[derive(Clone)]
-pub struct RedbView {
+pub(in crate::madsim) struct RedbView {
     /// If the store had already failed, every read returns that error.
     rows: Result<Arc<Rows>, StoreError>,
 }
@@ -56,7 +57,7 @@ impl RedbStore {
     ///
     /// # Errors
     /// If the directory cannot be used, is open elsewhere, or holds a damaged store.
-    pub fn open(directory: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
+    pub(in crate::madsim) fn open(directory: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
         let backend = OneFile::open(directory).map_err(failed("open"))?;
         let (file, mut builder) = (Arc::clone(&backend.0), Database::builder());
         let database = builder.set_cache_size(cache_bytes).create_with_backend(backend);
@@ -150,7 +151,9 @@ impl GraphStore for RedbStore {
     }
 
     fn figures(&self) -> StoreMetrics {
-        StoreMetrics { disk_bytes: self.file.metadata().map_or(0, |file| file.len()), ..Default::default() }
+        let mut figures = StoreMetrics::default();
+        figures.disk_bytes = self.file.metadata().map_or(0, |file| file.len());
+        figures
     }
 }
 
