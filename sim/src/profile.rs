@@ -10,7 +10,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use kotoba_db_cluster::raft::{LeaseKind, LeaseSettings, Limits, Promise};
 use serde::{Deserialize, Serialize};
 
-use trouble::Trouble;
+use trouble::Theme;
 
 use crate::choice::{Chooser, Topic};
 
@@ -396,7 +396,7 @@ impl Profile {
             judged: pick(&[1, 0, 0, 0]) == 1,
             fault_every: millis(pick(&[1_500, 1_500, 400, 150, 5_000])),
         };
-        let trouble = Trouble::draw(&mut pick);
+        let trouble = Theme::draw(&mut pick);
         if scale != Scale::Benchmark
             && let Some(trouble) = trouble
         {
@@ -472,7 +472,7 @@ impl Profile {
     }
 
     /// Turns faults off.
-    pub fn calm_down(&mut self) {
+    pub fn disable_faults(&mut self) {
         let calm = Self::draw(&mut Chooser::calm(), Scale::Drawn);
         self.reused_ids = 0;
         self.network = NetworkFaults { in_order: true, ..calm.network };

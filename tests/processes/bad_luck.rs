@@ -107,7 +107,7 @@ async fn a_node_whose_peers_are_down_waits_and_names_them() {
     let said = cluster.log_of(0);
     let line =
         said.lines().find(|line| line.contains(&cluster.nodes[2].address)).expect("the log says so, too");
-    assert!(line.contains("error[KDB-0028]: nobody answers at ") && !line.contains("metadata"), "{line}");
+    assert!(line.contains("error[KDB-0028]: no node answers at ") && !line.contains("metadata"), "{line}");
 
     cluster.launch(2);
     cluster.until_serving().await;

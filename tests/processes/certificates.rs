@@ -98,7 +98,7 @@ async fn renewed_files_are_taken_up_and_users_log_on_by_certificate() {
     let unused = Client::connect(cluster.addresses(), options).await.unwrap();
 
     cert(&dir, "node any localhost").await;
-    cluster.until_said(0, "does not name 127.0.0.1").await;
+    cluster.until_logged(0, "does not name 127.0.0.1").await;
     assert!(
         eventually("cluster", WAIT_TIMEOUT, all_up)
             .await
@@ -108,7 +108,7 @@ async fn renewed_files_are_taken_up_and_users_log_on_by_certificate() {
     // Another authority. The first node, never restarted, has to accept and to call a node that knows only that one.
     fs::rename(&dir, &old).unwrap();
     make_all().await;
-    cluster.until_said(0, "renewed files").await;
+    cluster.until_logged(0, "renewed files").await;
     cluster.kill(1);
     cluster.launch_with(1, &lines[1]);
     assert!(!eventually("renewed cluster", WAIT_TIMEOUT, all_up).await.contains("warning"));

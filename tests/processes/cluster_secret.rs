@@ -64,7 +64,7 @@ async fn two_rolling_restarts_close_the_peer_calls() {
     cluster.kill(2);
     cluster.wipe(2);
     cluster.launch_with(2, &with_secret(&cluster, 2, "another secret than that", "strict"));
-    cluster.until_said(2, "has another cluster secret").await;
+    cluster.until_logged(2, "has another cluster secret").await;
     cluster.kill(2);
     cluster.launch_with(2, &with_secret(&cluster, 2, SECRET, "strict"));
     cluster.until_serving().await;
@@ -93,7 +93,7 @@ async fn a_member_that_has_lost_its_secret_is_sent_nothing() {
     assert_eq!(cluster.terminate(2).await, 0);
     cluster.launch(2);
     for node in 0..2 {
-        cluster.until_said(node, "n3 has no cluster secret, and is sent nothing").await;
+        cluster.until_logged(node, "n3 has no cluster secret, and is sent nothing").await;
     }
     let first = format!("--endpoints={}", cluster.nodes[0].address);
     run(&["query", "CREATE (:Note {text: 'for members only'})", &first]).await.success();

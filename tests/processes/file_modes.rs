@@ -34,7 +34,7 @@ async fn data_directories_and_backups_give_others_no_rights() {
     // An earlier release left it so, and other programs may rely on that.
     fs::set_permissions(&data, Permissions::from_mode(0o755)).unwrap();
     cluster.launch(0);
-    cluster.until_said(0, "chmod o=").await;
+    cluster.until_logged(0, "chmod o=").await;
     assert_eq!(mode(&data), 0o755);
     cluster.finish();
 }

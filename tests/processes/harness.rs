@@ -459,7 +459,7 @@ impl Cluster {
     }
 
     /// Waits until a node's log has these words.
-    pub(crate) async fn until_said(&self, node: usize, words: &str) {
+    pub(crate) async fn until_logged(&self, node: usize, words: &str) {
         let said = async || self.log_of(node).contains(words).then_some(()).ok_or_else(String::new);
         eventually(&format!("{words:?} in the log"), WAIT_TIMEOUT, said).await;
     }

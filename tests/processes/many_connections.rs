@@ -143,7 +143,7 @@ async fn a_node_that_can_open_no_file_goes_on_when_it_can_again() {
         let _waiting = TcpStream::connect(&cluster.nodes[0].address).expect("the system takes it");
         // Time to run into the limit; the test holds with any.
         tokio::time::sleep(Duration::from_secs(2)).await;
-        cluster.until_said(0, "Too many open files").await;
+        cluster.until_logged(0, "Too many open files").await;
         limit(raised);
     };
     tokio::join!(writing, relief);

@@ -77,7 +77,7 @@ async fn a_wiped_member_rejoins_with_the_password_or_an_admins_approval() {
     cluster.wipe(2);
     cluster.launch(2);
     let (id, address) = (cluster.nodes[2].id.clone(), cluster.nodes[2].address.clone());
-    cluster.until_said(2, &format!("member add {id} {address}")).await;
+    cluster.until_logged(2, &format!("member add {id} {address}")).await;
     assert!(!cluster.nodes[2].data_dir.join("wal").exists());
     as_admin(&cluster, &["member", "add", &id, &address]).await.success();
     until_verified(&cluster).await;

@@ -101,7 +101,7 @@ async fn five_nodes_with_any_memory_give_the_answers_of_the_store() {
     assert_eq!(used, [false, true, true, false]);
     let [all, some] = [1, 2].map(|node| metric(&cluster, node, "columns_bytes"));
     assert!(2.0 * some < all, "{some} and {all} bytes of columns");
-    cluster.until_said(3, "--projection-memory").await;
+    cluster.until_logged(3, "--projection-memory").await;
     cluster.finish();
 }
 

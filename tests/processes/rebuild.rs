@@ -95,7 +95,7 @@ async fn a_rebuild_waits_for_a_full_disk_and_says_so() {
     cluster.command(&["query", "UNWIND range(1, 50) AS i CREATE ({i: i})"]).await.success();
     assert_eq!(cluster.terminate(2).await, 0);
     cluster.launch_with_settings(2, &format!("{SETTINGS}{}", half_of_the_reserve(&cluster)));
-    cluster.until_said(2, "KDB-0025").await;
+    cluster.until_logged(2, "KDB-0025").await;
     cluster.kill(3);
     until_warned(&cluster, "wait for room on the disk of node n3").await;
     assert_eq!(cluster.member(&["list"]).await.success().json()["members"][2]["voters"], before[2]);

@@ -46,7 +46,7 @@ async fn a_starved_node_is_named_everywhere_leads_nothing_and_recovers() {
         if holds { Ok(()) } else { Err(format!("{ready:?}, {shown:?}")) }
     })
     .await;
-    cluster.until_said(other, &format!("node {} is sick", node.id)).await;
+    cluster.until_logged(other, &format!("node {} is sick", node.id)).await;
 
     is_over.store(true, Relaxed);
     starving.await.unwrap();

@@ -37,10 +37,10 @@ async fn a_node_is_known_by_its_advertised_address_and_stays_down_when_removed()
     cluster.launch(0);
     cluster.launch_with(1, &[&line[..], &["--when-removed=wait".into()]].concat());
     cluster.until_serving().await;
-    cluster.until_said(1, "\"message\":\"ready ").await;
+    cluster.until_logged(1, "\"message\":\"ready ").await;
 
     let warning = format!("other machines can reach {listen} without TLS");
-    cluster.until_said(1, &warning).await;
+    cluster.until_logged(1, &warning).await;
     let table = eventually("warning in the status", WAIT_TIMEOUT, async || {
         let table = cluster.command(&["status"]).await.stdout;
         if table.contains(&format!("warning: n2: {warning}")) { Ok(table) } else { Err(table) }
@@ -51,7 +51,7 @@ async fn a_node_is_known_by_its_advertised_address_and_stays_down_when_removed()
     assert_eq!(missing, [0.0, 1.0]);
 
     cluster.command(&["member", "remove", "n2", "--replicas=1"]).await.success();
-    cluster.until_said(1, "waiting to be stopped").await;
+    cluster.until_logged(1, "waiting to be stopped").await;
     let alive = async || probe(&named, "/livez").map_err(|error| error.to_string());
     assert_eq!(eventually("answer to a probe", WAIT_TIMEOUT, alive).await, "200");
     assert_eq!(probe(&named, "/readyz").unwrap(), "503");

@@ -65,7 +65,7 @@ async fn full_text_indexes_have_no_threads_and_beyond_their_memory_leave_room_fo
             rows(database, &index(i)).await;
         }
     }
-    cluster.until_said(0, "that all indexes share").await;
+    cluster.until_logged(0, "that all indexes share").await;
     let found = until_hit(&cluster, &modest, &search(0), "kotoba_search_index_hits_total").await;
     assert_eq!(found, [[Value::Integer(1)]]);
     for i in 0..40 {

@@ -119,7 +119,7 @@ async fn a_tie_breaker_elects_no_node_that_lacks_a_write() {
     cluster.kill(0);
     cluster.launch_with_settings(1, "tie_breaker = true");
     assert_ne!(cluster.ended(1).await, 0);
-    cluster.until_said(1, "cannot become a tie-breaker").await;
+    cluster.until_logged(1, "cannot become a tie-breaker").await;
     launch(&mut cluster, 1);
     assert_eq!(cluster.command(&get).await.code, 3, "it is unavailable, not missing");
     launch(&mut cluster, 0);

@@ -154,7 +154,10 @@ async fn a_new_cluster_has_the_highest_level_that_all_founders_support() {
         (1..3).for_each(|node| cluster.launch(node));
         cluster.until_serving().await;
         assert_eq!(cluster.status_of(1).await.unwrap().feature_level, level);
-        assert_eq!(cluster.log_of(1).contains("every member can do feature level"), level == PREVIOUS_LEVEL);
+        assert_eq!(
+            cluster.log_of(1).contains("every member supports feature level"),
+            level == PREVIOUS_LEVEL
+        );
         cluster.kill(0);
         cluster.command(&["query", "CREATE ()"]).await.success();
         cluster.finish();

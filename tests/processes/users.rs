@@ -49,7 +49,7 @@ async fn once_there_are_users_only_they_are_served() {
     cluster.kill(2);
     cluster.wipe(2);
     cluster.launch(2);
-    cluster.until_said(2, "member add n3").await;
+    cluster.until_logged(2, "member add n3").await;
     let add = [
         "member",
         "add",

@@ -44,11 +44,11 @@ pub(super) fn run(choices: &mut Choices<'_>, situations: &mut Situations) {
                     .into()
             }
             5..8 => {
-                let mut questions = samples::questions();
-                let question = questions.swap_remove(choices.place(questions.len()));
-                let validation = latest(samples::validation(&question, Timestamp(previous.len() as u64 % 8)));
+                let mut read_ops = samples::read_ops();
+                let read_op = read_ops.swap_remove(choices.place(read_ops.len()));
+                let validation = latest(samples::validation(&read_op, Timestamp(previous.len() as u64 % 8)));
                 partition.check_read(&ReadRequest { limit: 1, ..validation }, situations);
-                let request = latest(question);
+                let request = latest(read_op);
                 let request = ReadRequest {
                     timestamp: timestamp(choices),
                     admitted: Index(choices.below(32)),
@@ -77,8 +77,8 @@ fn entry(partition: &Partition, choices: &mut Choices<'_>) -> Entry {
         0 => Entry::Advance(at),
         1 => Entry::Write { write: write(partition, choices), after: at },
         2 if at.0 % 3 == 1 => {
-            let questions = samples::questions();
-            let reads = samples::read_keys(&questions[choices.place(questions.len())]);
+            let read_ops = samples::read_ops();
+            let reads = samples::read_keys(&read_ops[choices.place(read_ops.len())]);
             match at.0 % 2 {
                 0 => Entry::OnePhase { from: at, reads, writes: writes(choices) },
                 _ => Entry::OnePhaseAt {
@@ -111,8 +111,8 @@ fn entry(partition: &Partition, choices: &mut Choices<'_>) -> Entry {
 }
 
 fn current(partition: &Partition, first: &Write) -> Option<Found> {
-    let question = if first.place.is_of_edge() { ReadOp::Edges } else { ReadOp::Nodes };
-    partition.read(&latest(question(vec![*Cid::of(&first.block).digest()]))).found.pop()
+    let read_op = if first.place.is_of_edge() { ReadOp::Edges } else { ReadOp::Nodes };
+    partition.read(&latest(read_op(vec![*Cid::of(&first.block).digest()]))).found.pop()
 }
 
 /// Mostly a valid next version of one of the entities.

@@ -9,7 +9,8 @@ use kotoba_db_cluster::{
         Effect, GraphError, GraphMachine, RequestId,
         digest::full_digest,
         mvcc::{
-            ChangeQuery, Filter, Found, HistoryQuery, Names, ReadOp, ReadRequest, ReadResponse, Until, look,
+            ChangeQuery, Filter, Found, HistoryQuery, Names, ReadOp, ReadRequest, ReadResponse, Until,
+            read_snapshot,
         },
         snapshot::{export, import},
         transaction::{Entry, entry_bytes},
@@ -35,12 +36,12 @@ pub(super) struct Partition {
 }
 
 /// A request for all of the latest committed state, regardless of locks.
-pub(super) fn latest(question: ReadOp) -> ReadRequest {
+pub(super) fn latest(read_op: ReadOp) -> ReadRequest {
     let (number, admitted) = (Timestamp(u64::MAX), Index::ZERO);
     ReadRequest {
         timestamp: number,
         admitted,
-        question,
+        read_op,
         after: None,
         until: None,
         limit: u32::MAX,
@@ -49,8 +50,8 @@ pub(super) fn latest(question: ReadOp) -> ReadRequest {
 }
 
 /// Whether a response's `resume` is a result, and no position at which a next page begins.
-fn has_marker(question: &ReadOp, response: &ReadResponse) -> bool {
-    response.resume.as_deref().is_some_and(|resume| match question {
+fn has_marker(read_op: &ReadOp, response: &ReadResponse) -> bool {
+    response.resume.as_deref().is_some_and(|resume| match read_op {
         ReadOp::Changes(_) => resume == ChangeQuery::EXPIRED,
         ReadOp::History(HistoryQuery::Earliest) | ReadOp::Candidates(_) => true,
         _ => false,
@@ -104,11 +105,11 @@ impl Partition {
 
     fn contents(&self) -> [Vec<Found>; 2] {
         [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())]
-            .map(|question| self.read(&latest(question)).found)
+            .map(|read_op| self.read(&latest(read_op)).found)
     }
 
     pub(super) fn read(&self, request: &ReadRequest) -> ReadResponse {
-        look(&self.store, GROUP, request).expect("no request makes the store look damaged")
+        read_snapshot(&self.store, GROUP, request).expect("no request makes the store read_snapshot damaged")
     }
 
     /// The response is readable, independent of the page size, and repeated when the read set is validated.
@@ -116,7 +117,7 @@ impl Partition {
         let response = self.read(request);
         let bytes = postcard::to_vec(&(1_u64, &response)).expect("plain data always encodes");
         // A conflict names an entity, and has no block.
-        if !matches!(request.question, ReadOp::Conflicts(_) | ReadOp::Candidates(_)) {
+        if !matches!(request.read_op, ReadOp::Conflicts(_) | ReadOp::Candidates(_)) {
             assert_eq!(decode_read_response(&bytes).expect("the response decodes").bytes, bytes);
         }
         if !response.met.is_empty() {
@@ -130,7 +131,7 @@ impl Partition {
         let (mut paged, mut names) = (Vec::new(), Names::default());
         loop {
             let page = self.read(&request);
-            if has_marker(&request.question, &page) {
+            if has_marker(&request.read_op, &page) {
                 return;
             }
             let until = Some(page.resume.clone().map_or(Until::End, Until::Place));
@@ -149,7 +150,7 @@ impl Partition {
             request.after = page.resume;
             situations.reach("a read of several pages");
         }
-        if matches!(request.question, ReadOp::Names { .. }) {
+        if matches!(request.read_op, ReadOp::Names { .. }) {
             // Each page has an edge for each of its names, also if an earlier page had one.
             paged.retain(|edge| whole.found.contains(edge));
         }

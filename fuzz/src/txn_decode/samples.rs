@@ -71,7 +71,7 @@ pub(super) fn history() -> [Entry; 3] {
     ]
 }
 
-pub(super) fn questions() -> Vec<ReadOp> {
+pub(super) fn read_ops() -> Vec<ReadOp> {
     let ids = |writes: &[Write]| writes.iter().map(|write| *Cid::of(&write.block).digest()).collect();
     let by_label = Filter { labels: vec!["A".into()], equal: Vec::new() };
     let equal = vec![("x".into(), brief(&graph::Value::Int(0), None).expect("integers are indexed")); 2];
@@ -89,15 +89,15 @@ pub(super) fn questions() -> Vec<ReadOp> {
 }
 
 /// The read set of a transaction that has made one read.
-pub(super) fn read_keys(question: &ReadOp) -> ReadKeys {
+pub(super) fn read_keys(read_op: &ReadOp) -> ReadKeys {
     let mut reads = ReadSet::default();
-    reads.add([GROUP], question);
+    reads.add([GROUP], read_op);
     reads.within(GROUP, &PropertySet::All).expect("one read of one partition is small")
 }
 
 /// The validation of a read by a transaction that started at `since`.
-pub(super) fn validation(question: &ReadOp, since: Timestamp) -> ReadOp {
-    ReadOp::Conflicts(ConflictQuery { since, reads: read_keys(question), is_probe: false })
+pub(super) fn validation(read_op: &ReadOp, since: Timestamp) -> ReadOp {
+    ReadOp::Conflicts(ConflictQuery { since, reads: read_keys(read_op), is_probe: false })
 }
 
 /// Inputs that decode.
@@ -122,19 +122,19 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
         let value = temporal::call(kind, &[Value::String(text.into())], &Context::default().now);
         add(Kind::Values, &encode(value.and_then(Result::ok).expect("the text is valid")));
     }
-    for question in questions() {
+    for read_op in read_ops() {
         let request =
-            ReadRequest { timestamp: Timestamp(9), admitted: Index(9), limit: 1, ..latest(question) };
+            ReadRequest { timestamp: Timestamp(9), admitted: Index(9), limit: 1, ..latest(read_op) };
         add(Kind::ReadRequests, &postcard::to_vec(&request).expect("plain data always encodes"));
     }
-    for question in questions().into_iter().take(2) {
-        let response = (1_u64, partition.read(&latest(question)));
+    for read_op in read_ops().into_iter().take(2) {
+        let response = (1_u64, partition.read(&latest(read_op)));
         add(Kind::ReadResponse, &postcard::to_vec(&response).expect("plain data always encodes"));
     }
     // The types of errands are private, so these are their fields in postcard's format.
     let text = "WITH n WHERE n.x >= $x RETURN n.x AS x, count($v) ORDER BY x LIMIT 2";
     let fragment = [&[1, 9, 1, 1, b'A', 0, 1, 2, 0, 4, text.len() as u8], text.as_bytes()].concat();
-    add(Kind::Errand, &[fragment, encode(Value::Map(Arc::new(map)))].concat());
+    add(Kind::Remote, &[fragment, encode(Value::Map(Arc::new(map)))].concat());
     add(Kind::FragmentRows, &[vec![1], encode(Value::Node(Arc::new(node))), vec![1, 4, 0]].concat());
     add(Kind::Call, &[2, 9, 4, 1, 3, 9, 2, 0, 1]);
     let commit =
@@ -143,10 +143,10 @@ pub(crate) fn encodings() -> Vec<Vec<u8>> {
     add(Kind::Entry, &partition.encode(&Entry::Write { write: ENTITIES[6].clone(), after: Timestamp(5) }));
     add(Kind::EntryResponse, &encode_answer(&Ok(Outcome::Committed(Timestamp(6)))));
     add(Kind::Log, &Vec::from_iter(0..80));
-    add(Kind::Errand, &[3, 1, 7]);
+    add(Kind::Remote, &[3, 1, 7]);
     add(Kind::Listings, &[1, 7, 1, b'u', 0, 0, 0, 1, 1, 7, 0, 0, 9, 1, 2, 3, 1, 1, 1, b'q', 2, 3, 64]);
     add(Kind::Terminations, &[1, 7, 1, b'u', 1]);
-    let request = latest(validation(&questions()[2], Timestamp(1)));
+    let request = latest(validation(&read_ops()[2], Timestamp(1)));
     add(Kind::ReadRequests, &postcard::to_vec(&request).expect("plain data always encodes"));
     inputs
 }

@@ -740,37 +740,37 @@ pub struct SetRegisterRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRegisterResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct LookRequest {
+pub struct SnapshotReadRequest {
     #[prost(message, repeated, tag = "1")]
-    pub looks: ::prost::alloc::vec::Vec<PartitionLook>,
+    pub reads: ::prost::alloc::vec::Vec<PartitionReadRequest>,
     /// Only versions are compared: the blocks may be left out.
     #[prost(bool, tag = "2")]
     pub without_blocks: bool,
-    /// Replaces `looks`, from feature level 4 on: a filter or aggregation pushed down to many partitions, with one result.
+    /// Replaces `reads`: a filter or aggregation pushed down to many partitions, with one result.
     #[prost(bytes = "bytes", tag = "3")]
-    pub errand: ::prost::bytes::Bytes,
+    pub remote_request: ::prost::bytes::Bytes,
     /// An erasure reads a dropped database, whose seal keeps all other readers out.
     #[prost(bool, tag = "4")]
     pub reads_dropped: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PartitionLook {
+pub struct PartitionReadRequest {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
     /// A read request, encoded like transactions' log entries: docs/internals/graph-format.md.
     #[prost(bytes = "bytes", tag = "2")]
-    pub look: ::prost::bytes::Bytes,
+    pub request: ::prost::bytes::Bytes,
 }
 /// One result for each read, in the same order.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct LookResponse {
+pub struct SnapshotReadResponse {
     #[prost(message, repeated, tag = "1")]
-    pub answers: ::prost::alloc::vec::Vec<LookAnswer>,
+    pub answers: ::prost::alloc::vec::Vec<SnapshotReadResult>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LookAnswer {
+pub struct SnapshotReadResult {
     #[prost(bytes = "bytes", tag = "1")]
-    pub looked: ::prost::bytes::Bytes,
+    pub response_bytes: ::prost::bytes::Bytes,
     /// The error, if the read has failed.
     #[prost(string, tag = "2")]
     pub error_code: ::prost::alloc::string::String,
@@ -4479,8 +4479,11 @@ pub mod transaction_service_client {
         /// Between nodes only: a transaction's snapshot read of partitions that the called node leads.
         pub async fn look(
             &mut self,
-            request: impl tonic::IntoRequest<super::LookRequest>,
-        ) -> std::result::Result<tonic::Response<super::LookResponse>, tonic::Status> {
+            request: impl tonic::IntoRequest<super::SnapshotReadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SnapshotReadResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
@@ -4549,8 +4552,11 @@ pub mod transaction_service_server {
         /// Between nodes only: a transaction's snapshot read of partitions that the called node leads.
         async fn look(
             &self,
-            request: tonic::Request<super::LookRequest>,
-        ) -> std::result::Result<tonic::Response<super::LookResponse>, tonic::Status>;
+            request: tonic::Request<super::SnapshotReadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SnapshotReadResponse>,
+            tonic::Status,
+        >;
     }
     /// Feature level 3.
     #[derive(Debug)]
@@ -4818,15 +4824,16 @@ pub mod transaction_service_server {
                     struct LookSvc<T: TransactionService>(pub Arc<T>);
                     impl<
                         T: TransactionService,
-                    > tonic::server::UnaryService<super::LookRequest> for LookSvc<T> {
-                        type Response = super::LookResponse;
+                    > tonic::server::UnaryService<super::SnapshotReadRequest>
+                    for LookSvc<T> {
+                        type Response = super::SnapshotReadResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::LookRequest>,
+                            request: tonic::Request<super::SnapshotReadRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {

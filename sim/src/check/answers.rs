@@ -99,11 +99,11 @@ impl Answers {
     ///
     /// # Errors
     /// If an answer is missing.
-    pub fn look(&mut self, group: GroupId, replica: &Replica, now: Instant) -> Verdict {
+    pub fn observe(&mut self, group: GroupId, replica: &Replica, now: Instant) -> Verdict {
         if let Some(payload) = self.proposal.take() {
             return violation(group, &format!("{} neither appends nor refuses {payload}", replica.id()));
         }
-        self.transfers.look(group, replica, now)?;
+        self.transfers.observe(group, replica, now)?;
         if self.reads.is_empty() {
             return Ok(());
         }
@@ -160,7 +160,7 @@ impl Answers {
 }
 
 impl Transfers {
-    fn look(&mut self, group: GroupId, replica: &Replica, now: Instant) -> Verdict {
+    fn observe(&mut self, group: GroupId, replica: &Replica, now: Instant) -> Verdict {
         let before = std::mem::take(self);
         let is_open = replica.leadership_transfer_target().is_some();
         let was_open = u32::from(before.open.is_some());

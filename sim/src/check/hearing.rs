@@ -17,9 +17,9 @@ use super::{
 
 /// The senders and receivers of the messages sent while one message was handled.
 #[derive(Clone, Debug, Default)]
-pub struct Said(Vec<(GroupId, ReplicaId, ReplicaId)>);
+pub struct SentMessages(Vec<(GroupId, ReplicaId, ReplicaId)>);
 
-impl Said {
+impl SentMessages {
     /// Records a sent message.
     pub fn note(&mut self, group: GroupId, message: &Message) {
         self.0.push((group, message.from, message.to));
@@ -79,7 +79,13 @@ impl Hearing {
     ///
     /// # Errors
     /// The first violation.
-    pub fn end(self, group: GroupId, replica: &Replica, pre_vote: Option<&PreVote>, said: &Said) -> Verdict {
+    pub fn end(
+        self,
+        group: GroupId,
+        replica: &Replica,
+        pre_vote: Option<&PreVote>,
+        said: &SentMessages,
+    ) -> Verdict {
         self.told.map_or(Ok(()), |told| told.check(group, replica))?;
         let has_told = |other| said.0.contains(&(group, replica.id(), other));
         self.owed.map_or(Ok(()), |owed| owed.check(group, replica, has_told))?;

@@ -21,7 +21,7 @@ impl Marks {
     ///
     /// # Errors
     /// If a value decreased, or the indexes are out of order.
-    pub fn look(&mut self, group: GroupId, replica: &Replica, applied: Index, start: Index) -> Verdict {
+    pub fn observe(&mut self, group: GroupId, replica: &Replica, applied: Index, start: Index) -> Verdict {
         let report = replica.role();
         let led = report.role == RoleKind::Leader;
         let vote = replica.vote();

@@ -13,7 +13,7 @@ use super::{Check, Verdict, Violation};
 use crate::stream_hash::StreamHash;
 
 /// The number of inputs between two hashes of the whole state. Outputs are always compared.
-const LOOK_EVERY: usize = 64;
+const CHECK_INTERVAL: usize = 64;
 
 /// Everything that one node's core was given.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +27,7 @@ struct Piece {
     first: Node,
     inputs: Vec<(Now, NodeInput)>,
     /// Checkpoints: the number of inputs, and the hash of the outputs so far and the state.
-    looks: Vec<(usize, u64)>,
+    hashes: Vec<(usize, u64)>,
     outputs: StreamHash,
 }
 
@@ -42,8 +42,8 @@ impl Tape {
     /// Starts a new recording from this state.
     pub fn set(&mut self, node: &Node) {
         self.pieces.retain(|piece| !piece.inputs.is_empty());
-        let (inputs, looks) = (Vec::new(), Vec::new());
-        self.pieces.push(Piece { first: node.clone(), inputs, looks, outputs: StreamHash::default() });
+        let (inputs, hashes) = (Vec::new(), Vec::new());
+        self.pieces.push(Piece { first: node.clone(), inputs, hashes, outputs: StreamHash::default() });
     }
 
     /// Records an input.
@@ -63,9 +63,9 @@ impl Tape {
     /// Records that the last input has no more outputs.
     pub fn done(&mut self, node: &Node) {
         if let Some(piece) = self.pieces.last_mut()
-            && piece.inputs.len().is_multiple_of(LOOK_EVERY)
+            && piece.inputs.len().is_multiple_of(CHECK_INTERVAL)
         {
-            piece.looks.push((piece.inputs.len(), with(&piece.outputs, node)));
+            piece.hashes.push((piece.inputs.len(), with(&piece.outputs, node)));
         }
     }
 
@@ -86,8 +86,8 @@ impl Tape {
 
 impl Piece {
     fn replay(self, host: u32) -> Verdict {
-        let Self { first: mut node, inputs, looks, outputs: expected } = self;
-        let mut looks = looks.into_iter().peekable();
+        let Self { first: mut node, inputs, hashes, outputs: expected } = self;
+        let mut hashes = hashes.into_iter().peekable();
         let mut outputs = StreamHash::default();
         let all = inputs.len();
         for (count, (now, input)) in (1..).zip(inputs) {
@@ -95,7 +95,7 @@ impl Piece {
             while let Some(output) = node.poll_output() {
                 output.hash(&mut outputs);
             }
-            if let Some((_, hash)) = looks.next_if(|(at, _)| *at == count)
+            if let Some((_, hash)) = hashes.next_if(|(at, _)| *at == count)
                 && hash != with(&outputs, &node)
             {
                 let message = format!("host {host}: another state after {count} of {all} inputs");
@@ -187,7 +187,7 @@ mod tests {
         less.pieces[0].inputs.remove(0);
         assert!(less.replay(1).is_err());
         // A state that was not reached.
-        tape.pieces[0].looks[0].1 ^= 1;
+        tape.pieces[0].hashes[0].1 ^= 1;
         assert!(tape.replay(1).is_err());
     }
 }

@@ -12,7 +12,7 @@ const WITHOUT: usize = 8;
 
 /// A fault theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum Theme {
     /// Healthy leaders are deposed, and get client requests before they notice.
     Depositions,
     /// Acknowledgements are lost, windows are full, logs are purged at once.
@@ -39,7 +39,7 @@ pub(super) enum Trouble {
     Spoilt,
 }
 
-impl Trouble {
+impl Theme {
     const ALL: [Self; 12] = [
         Self::Depositions,
         Self::LostAnswers,

@@ -107,7 +107,7 @@ impl<W: ServiceWorkload> World<W> {
     }
 
     /// Makes a request until it succeeds.
-    fn insist(&mut self, node: usize, request: impl Fn(&mut Self)) -> Verdict {
+    fn retry(&mut self, node: usize, request: impl Fn(&mut Self)) -> Verdict {
         self.expect(|world| {
             request(world);
             let tag = world.tags;
@@ -154,15 +154,13 @@ impl<W: ServiceWorkload> World<W> {
     /// Every member takes commands, and then has them all.
     fn check_service(&mut self) -> Verdict {
         for group in self.groups.clone() {
-            self.insist(0, |world| world.propose(0, group, &[]))?;
+            self.retry(0, |world| world.propose(0, group, &[]))?;
             self.expect(|world| {
                 Ok(world.members(group).is_none().then(|| format!("{group} has no leader")))
             })?;
             let members = self.members(group).unwrap_or_default();
-            members
-                .iter()
-                .try_for_each(|&node| self.insist(node, |world| world.propose(node, group, &[])))?;
-            members.iter().try_for_each(|&node| self.insist(node, |world| world.read(node, group, None)))?;
+            members.iter().try_for_each(|&node| self.retry(node, |world| world.propose(node, group, &[])))?;
+            members.iter().try_for_each(|&node| self.retry(node, |world| world.read(node, group, None)))?;
         }
         Ok(())
     }
@@ -200,7 +198,7 @@ impl<W: ServiceWorkload> World<W> {
         // The old cluster would write another history into the ledgers, so it stays without a majority.
         [0, spare].into_iter().chain((spare > 3).then_some(1)).try_for_each(|node| self.start(node))?;
         for group in self.groups.clone() {
-            self.insist(0, |world| {
+            self.retry(0, |world| {
                 world.change(0, group, Change::AddVoter(id_of(spare), world.address(spare)));
             })?;
         }

@@ -96,7 +96,7 @@ pub(crate) enum Rank {
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     pub(crate) partition: usize,
-    pub(crate) question: ReadOp,
+    pub(crate) read_op: ReadOp,
     pub(crate) found: Vec<Found>,
     pub(crate) names: Names,
     /// Otherwise the reader stopped early, and has a prefix of the result.
@@ -168,13 +168,13 @@ pub(crate) struct Admission {
 }
 
 impl Read {
-    pub(crate) fn new(partition: usize, question: ReadOp) -> Self {
-        Self { partition, question, found: Vec::new(), names: Names::default(), is_complete: false }
+    pub(crate) fn new(partition: usize, read_op: ReadOp) -> Self {
+        Self { partition, read_op, found: Vec::new(), names: Names::default(), is_complete: false }
     }
 
     pub(crate) fn push(&mut self, page: graph::mvcc::ReadResponse) {
         // Any edge with a name may stand for it, so those are not compared.
-        if !matches!(self.question, ReadOp::Names { .. }) {
+        if !matches!(self.read_op, ReadOp::Names { .. }) {
             self.found.extend(page.found);
         }
         self.names.labels.extend(page.names.labels);

@@ -29,7 +29,7 @@ impl<M: StateMachine> World<M> {
         ) {
             self.begin_flush(at, group);
         }
-        self.look_at_group(at, group);
+        self.check_group(at, group);
     }
 
     /// Compares a replica's state with the one that the log gives.

@@ -31,7 +31,7 @@ impl<M: StateMachine> World<M> {
         let rewinds = |write: &GroupWrite| write.install.is_some() || write.truncate_from.is_some();
         let earned = self.steps * BYTES_PER_STEP;
         let allowance = match host.damage {
-            Damage::Mending => earned + MARGIN_BYTES,
+            Damage::Repairing => earned + MARGIN_BYTES,
             _ if rotates => earned,
             _ if batch.writes.iter().any(rewinds) => earned.saturating_sub(MARGIN_BYTES / 2),
             _ => earned.saturating_sub(MARGIN_BYTES),

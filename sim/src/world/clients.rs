@@ -40,7 +40,7 @@ pub(crate) struct Clients<M: StateMachine> {
 
 #[derive(Clone, Debug)]
 struct Client<M: StateMachine> {
-    asking: BTreeMap<u64, Asking<M>>,
+    asking: BTreeMap<u64, PendingRequest<M>>,
     /// The history position of the last answered write.
     written: Option<usize>,
     /// The host that answered last.
@@ -49,7 +49,7 @@ struct Client<M: StateMachine> {
 
 /// An operation under way.
 #[derive(Clone, Debug)]
-struct Asking<M: StateMachine> {
+struct PendingRequest<M: StateMachine> {
     group: GroupId,
     operation: M::Operation,
     attempt: u32,
@@ -117,7 +117,7 @@ impl<M: StateMachine> World<M> {
                 end: End::Unknown,
             });
             let after = self.checks.real_time.invoked(group);
-            let asking = Asking { group, operation, attempt: 0, place, after };
+            let asking = PendingRequest { group, operation, attempt: 0, place, after };
             self.clients.clients[client as usize].asking.insert(serial, asking);
             askers.entry(group).or_default().push(Asker { client, serial });
         }
@@ -251,7 +251,7 @@ impl<M: StateMachine> World<M> {
             return self.give_up(asker);
         };
         client.favourite.insert(group, at);
-        let Asking { operation, place, after, .. } =
+        let PendingRequest { operation, place, after, .. } =
             client.asking.remove(&asker.serial).expect("looked at above");
         self.say(Kind::Client, Some(at), || {
             format!("client {} is answered {answer:?} at {index} ({})", asker.client, asker.serial)

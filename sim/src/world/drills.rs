@@ -194,9 +194,9 @@ impl<M: StateMachine> World<M> {
         if self.any_spoilt() {
             self.wait_up_to(200 * MILLISECOND);
         }
-        self.profile.calm_down();
+        self.profile.disable_faults();
         self.clients.open = false;
-        self.mend_all();
+        self.await_repairs();
         let hosts: Vec<_> = (0..self.hosts.len()).collect();
         hosts.iter().for_each(|&at| self.heal(at));
         let marks: Vec<_> =

@@ -64,7 +64,7 @@ pub(crate) enum Event<M: StateMachine> {
     /// A clogged link opens again.
     Unclog { from: usize, to: usize },
     /// A link that was cut for a while opens again.
-    Mend { from: usize, to: usize },
+    Reconnect { from: usize, to: usize },
     /// A flapping link toggles.
     Flap { from: usize, to: usize, until: TrueTime },
     /// A full disk has free space again.

@@ -98,7 +98,7 @@ impl<M: StateMachine> World<M> {
         self.situations.count(Situation::StaleCompletion);
         self.stale_task(at);
         self.group_input(at, group, Input::Persisted { token, result: Ok(()) });
-        self.look_at_group(at, group);
+        self.check_group(at, group);
     }
 
     /// A write from an earlier incarnation with the same number as one in flight.
@@ -161,7 +161,7 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Fault, Some(follower), || format!("{group}: its answers are lost"));
         self.close_under_load((follower, leader), length);
         self.set_link(follower, leader, LinkState::Cut);
-        self.agenda.plan(self.now + length, Event::Mend { from: follower, to: leader });
+        self.agenda.plan(self.now + length, Event::Reconnect { from: follower, to: leader });
         if let Some(wait) = killed_after {
             let life = self.hosts[follower].life;
             self.agenda.plan(self.now + wait, Event::Kill { host: follower, life });
@@ -175,12 +175,12 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Fault, Some(at), || format!("is not heard for {} ms", length / 1_000_000));
         for to in (0..self.hosts.len()).filter(|&to| to != at) {
             self.set_link(at, to, LinkState::Cut);
-            self.agenda.plan(self.now + length, Event::Mend { from: at, to });
+            self.agenda.plan(self.now + length, Event::Reconnect { from: at, to });
         }
     }
 
     /// A link that was cut for a while opens.
-    pub(super) fn mend(&mut self, from: usize, to: usize) {
+    pub(super) fn reconnect(&mut self, from: usize, to: usize) {
         if !self.calm && self.network.state(from, to) == LinkState::Cut {
             self.set_link(from, to, LinkState::Open);
         }
@@ -195,7 +195,7 @@ impl<M: StateMachine> World<M> {
             let groups: Vec<_> = self.hosts[at].groups.keys().copied().collect();
             for group in groups {
                 self.group_input(at, group, Input::Campaign);
-                self.look_at_group(at, group);
+                self.check_group(at, group);
             }
         } else {
             let peer = self.hosts[about].peer;

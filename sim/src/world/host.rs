@@ -97,7 +97,7 @@ pub(crate) enum Damage {
     /// Some payloads that peers also hold are corrupted, as yet undetected.
     Spoilt,
     /// A restart detected that, and is refetching them from peers.
-    Mending,
+    Repairing,
     /// The disk has undetected damage.
     Hidden,
     /// A restart found it: the directory has to be wiped.

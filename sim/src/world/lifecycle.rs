@@ -162,7 +162,7 @@ impl<M: StateMachine> World<M> {
         groups: Vec<GroupConfig<Adapter<M>>>,
     ) {
         if self.hosts[at].damage == Damage::Spoilt {
-            self.hosts[at].damage = Damage::Mending;
+            self.hosts[at].damage = Damage::Repairing;
         }
         let mut hosted = BTreeMap::new();
         for config in groups {
@@ -202,7 +202,7 @@ impl<M: StateMachine> World<M> {
                 replica.lacking().filter_map(move |index| Some((group, Position::new(index, term(index)?))))
             });
             host.spoilt.extend(lacking);
-            host.damage = if host.spoilt.is_empty() { Damage::Hidden } else { Damage::Mending };
+            host.damage = if host.spoilt.is_empty() { Damage::Hidden } else { Damage::Repairing };
         }
         host.kept = None;
         host.paused_until = 0;
@@ -231,7 +231,7 @@ impl<M: StateMachine> World<M> {
         }
         // Wakes it, and plans its first deadline.
         self.call(at, |_, _| Some(NodeInput::Tick));
-        self.look_for_mended(at);
+        self.check_repaired(at);
     }
 
     fn recover_group(
@@ -364,13 +364,13 @@ impl<M: StateMachine> World<M> {
         host.mirrored = 0;
         self.trace.event(self.now, number, &"crash");
         self.show(Kind::Process, at, Detail::Killed, || "is killed".to_owned());
-        self.tell_others(at);
+        self.notify_peers(at);
         let down = faults::downtime(&mut self.choices, number);
         self.agenda.plan(self.now + down, Event::Start { host: at });
     }
 
     /// May notify other hosts that their connections closed.
-    fn tell_others(&mut self, at: usize) {
+    fn notify_peers(&mut self, at: usize) {
         let about = self.hosts[at].peer;
         for other in 0..self.hosts.len() {
             if other != at && self.choices.chance(Topic::Hearsay, self.hosts[other].number, HINT_CHANCE) {

@@ -102,7 +102,7 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Members, Some(at), || format!("{group}: asked to let {to:?} lead"));
         self.owe(at, group, |answers| answers.transfer());
         self.group_input(at, group, Input::TransferLeadership(to));
-        self.look_at_group(at, group);
+        self.check_group(at, group);
     }
 
     /// Requests a change from a leader right after its election.

@@ -204,7 +204,7 @@ impl<M: StateMachine> World<M> {
                 self.call(to, |engine, _| engine.receive(envelope));
                 for (group, hearing) in heard.drain(..) {
                     self.check_heard(to, group, hearing);
-                    self.look_at_group(to, group);
+                    self.check_group(to, group);
                 }
                 self.heard = heard;
             }
@@ -224,7 +224,7 @@ impl<M: StateMachine> World<M> {
                     self.check_losses(to, group, (said, counted), sent);
                     self.repeat_if_lost((from, to), group, (said, counted), again, sent);
                 }
-                self.look_at_group(to, group);
+                self.check_group(to, group);
                 if aimed {
                     self.maybe_aim(from, to);
                 }

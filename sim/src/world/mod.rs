@@ -73,7 +73,7 @@ use crate::{
         Check, Verdict, Violation,
         election_safety::ElectionSafety,
         exactly_once::ExactlyOnce,
-        hearing::{Hearing, Said},
+        hearing::{Hearing, SentMessages},
         log_matching::LogMatching,
         lost_acknowledgements::Losses,
         pre_vote::PreVote,
@@ -121,7 +121,7 @@ struct Checks<A> {
     /// By host.
     pre_votes: HashMap<(usize, GroupId), PreVote>,
     /// The messages sent since the last one arrived.
-    said: Said,
+    said: SentMessages,
 }
 
 /// A simulated cluster and everything around it.
@@ -245,7 +245,7 @@ impl<M: StateMachine> World<M> {
                 losses: Losses::default(),
                 exactly_once: ExactlyOnce::default(),
                 pre_votes: HashMap::default(),
-                said: Said::default(),
+                said: SentMessages::default(),
             },
             situations: Situations::default(),
             trace,
@@ -346,14 +346,14 @@ impl<M: StateMachine> World<M> {
 
     fn tick(&mut self, at: usize) {
         self.input(at, NodeInput::Tick);
-        self.look_at_groups(at);
-        self.look_at_transfers(at);
+        self.check_groups(at);
+        self.check_transfers(at);
     }
 
-    fn look_at_groups(&mut self, at: usize) {
+    fn check_groups(&mut self, at: usize) {
         let mut next = self.genesis.keys().next().copied();
         while let Some(group) = next {
-            self.look_at_group(at, group);
+            self.check_group(at, group);
             next = self
                 .genesis
                 .range((Bound::Excluded(group), Bound::Unbounded))
@@ -390,7 +390,7 @@ impl<M: StateMachine> World<M> {
             | Event::Administer
             | Event::Fault
             | Event::Unclog { .. }
-            | Event::Mend { .. }
+            | Event::Reconnect { .. }
             | Event::Flap { .. }
             | Event::Room { .. } => None,
         }
@@ -434,12 +434,12 @@ impl<M: StateMachine> World<M> {
             Event::Build { host, group, at_least, .. } => self.build(host, group, at_least),
             Event::Campaign { host, group, .. } => {
                 self.group_input(host, group, Input::Campaign);
-                self.look_at_group(host, group);
+                self.check_group(host, group);
             }
             Event::Listed { host, .. } => self.hear_routes(host),
             Event::Hint { host, about } => {
                 self.close(host, about);
-                self.look_at_groups(host);
+                self.check_groups(host);
             }
             Event::Start { host } => {
                 if !self.excluded.contains(&host) {
@@ -465,7 +465,7 @@ impl<M: StateMachine> World<M> {
                 }
             }
             Event::Unclog { from, to } => self.unclog(from, to),
-            Event::Mend { from, to } => self.mend(from, to),
+            Event::Reconnect { from, to } => self.reconnect(from, to),
             Event::Flap { from, to, until } => self.flap(from, to, until),
             Event::Room { host } => self.room(host),
         }

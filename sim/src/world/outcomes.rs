@@ -91,7 +91,7 @@ impl<M: StateMachine> World<M> {
         tickets.current = ids.clone();
         submit(self, ids);
         self.process(at).tickets.current = 0..0;
-        self.look_at_group(at, group);
+        self.check_group(at, group);
     }
 
     pub(super) fn propose(

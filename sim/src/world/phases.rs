@@ -57,7 +57,7 @@ impl<M: StateMachine> World<M> {
         if self.violation.is_some() {
             return;
         }
-        self.mend_all();
+        self.await_repairs();
         // A write on a stalled disk may still fail, which must be known before the core is drawn.
         (0..self.hosts.len()).for_each(|at| self.resume_disk(at));
         self.run_until(self.now);
@@ -71,7 +71,7 @@ impl<M: StateMachine> World<M> {
         };
         self.say(Kind::Phase, None, || format!("only hosts {core:?} live on"));
         (self.calm, self.quiet_until) = (true, self.now);
-        self.profile.calm_down();
+        self.profile.disable_faults();
         self.heal_links();
         for at in 0..self.hosts.len() {
             if core.contains(&at) {
@@ -132,7 +132,7 @@ impl<M: StateMachine> World<M> {
         }
         self.say(Kind::Phase, None, || "everything is healed".to_owned());
         self.calm = true;
-        self.profile.calm_down();
+        self.profile.disable_faults();
         self.heal_links();
         self.excluded.clear();
         self.operators = true;

@@ -199,10 +199,10 @@ fn told(GroupMessage { group, message }: &GroupMessage) -> String {
             format!("stored the snapshot at {} up to byte {}", reply.position, reply.next_offset)
         }
         Body::TimeoutNow(ask) => format!("take over, if you have everything up to {}", ask.last),
-        Body::ReadIndex(ask) => format!("at which index may I read? ({})", ask.question.number),
+        Body::ReadIndex(ask) => format!("at which index may I read? ({})", ask.id.number),
         Body::ReadIndexReply(reply) => match reply.index {
-            Some(index) => format!("read at {index} ({})", reply.question.number),
-            None => format!("not confirmed ({})", reply.question.number),
+            Some(index) => format!("read at {index} ({})", reply.id.number),
+            None => format!("not confirmed ({})", reply.id.number),
         },
     };
     format!("{group} {from} in {term}: {said}")

@@ -31,7 +31,7 @@ use crate::{
 
 impl<M: StateMachine> World<M> {
     /// Checks one group's replica after a step that may have changed it.
-    pub(super) fn look_at_group(&mut self, at: usize, group: GroupId) {
+    pub(super) fn check_group(&mut self, at: usize, group: GroupId) {
         let host = &mut self.hosts[at];
         let Some(process) = &mut host.process else { return };
         let applied = process.applied(group);
@@ -45,8 +45,8 @@ impl<M: StateMachine> World<M> {
             let held = process.engine.log().term_at(group, replica.commit());
             current_term_commit::committed(group, replica.id(), replica.role().term, replica.commit(), held)
         });
-        let verdict = hosted.marks.look(group, replica, applied, hosted.start);
-        let answered = hosted.answers.look(group, replica, host.clock.now(self.now).monotonic);
+        let verdict = hosted.marks.observe(group, replica, applied, hosted.start);
+        let answered = hosted.answers.observe(group, replica, host.clock.now(self.now).monotonic);
         // The role is ignored, because a leader that commits its own removal steps down in the same step.
         let decided = self.decided.entry(group).or_default();
         let before = std::mem::replace(decided, replica.commit().max(*decided));
@@ -58,7 +58,7 @@ impl<M: StateMachine> World<M> {
         self.judge(counted.unwrap_or(Ok(())));
         self.judge(answered);
         self.check_leases(at, group);
-        self.look_for_orphans(at, group);
+        self.check_orphans(at, group);
         if let Some((leader, configuration, index, Some(term))) = committed {
             let position = kotoba_db_cluster::raft::Position::new(index, term);
             let holds = |voter| {
@@ -77,7 +77,7 @@ impl<M: StateMachine> World<M> {
     }
 
     /// Checks after a tick that no leadership transfer is overdue.
-    pub(super) fn look_at_transfers(&mut self, at: usize) {
+    pub(super) fn check_transfers(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         let now = host.clock.now(self.now).monotonic;
         let Some(process) = &mut host.process else { return };
@@ -89,7 +89,7 @@ impl<M: StateMachine> World<M> {
     }
 
     /// Whether a replica hibernates under a leader that is gone.
-    fn look_for_orphans(&mut self, at: usize, group: GroupId) {
+    fn check_orphans(&mut self, at: usize, group: GroupId) {
         let host = &self.hosts[at];
         let Some(replica) = host.process.as_ref().and_then(|process| process.node().replica(group)) else {
             return;

@@ -179,7 +179,7 @@ impl<M: StateMachine> World<M> {
             (&Step::ChunksStored(group, position, _), _) if self.loses_chunk(at) => {
                 let abort = |input| NodeInput::Group { group, input };
                 self.call(at, |engine, _| engine.abort_transfer(group, position).map(abort));
-                return self.look_at_group(at, group);
+                return self.check_group(at, group);
             }
             (&Step::ChunksStored(group, _, offset), _) => self.transfer_allowance.stored(at, group, offset),
             // A change of members may need voters that are down for good.
@@ -194,7 +194,7 @@ impl<M: StateMachine> World<M> {
         self.call(at, |engine, now| engine.step(now, step));
         let Some(group) = group else {
             self.check_room(at);
-            return self.look_at_groups(at);
+            return self.check_groups(at);
         };
         if is_completion {
             self.audit_replica(at, group);
@@ -205,7 +205,7 @@ impl<M: StateMachine> World<M> {
             let verdict = retention::compacted(group, replica, index, most_bytes);
             self.judge(verdict);
         }
-        self.look_at_group(at, group);
+        self.check_group(at, group);
     }
 
     fn on_event(&mut self, at: usize, event: &host::Event) {

@@ -130,7 +130,7 @@ impl<M: StateMachine> World<M> {
 
     /// Whether any corrupted entry is still unrepaired.
     pub(super) fn any_spoilt(&self) -> bool {
-        self.hosts.iter().any(|host| matches!(host.damage, Damage::Spoilt | Damage::Mending))
+        self.hosts.iter().any(|host| matches!(host.damage, Damage::Spoilt | Damage::Repairing))
     }
 
     /// Restarts a process that ran into corruption, so that recovery finds all of it.
@@ -142,9 +142,11 @@ impl<M: StateMachine> World<M> {
     }
 
     /// Records when a host has repaired all its corrupted entries.
-    pub(super) fn look_for_mended(&mut self, at: usize) {
+    pub(super) fn check_repaired(&mut self, at: usize) {
         let host = &self.hosts[at];
-        let Some(process) = host.process.as_ref().filter(|_| host.damage == Damage::Mending) else { return };
+        let Some(process) = host.process.as_ref().filter(|_| host.damage == Damage::Repairing) else {
+            return;
+        };
         // A removed replica gets no more repairs.
         let counts = |group: GroupId, id| {
             self.wanted[&group].contains(&id) || !self.in_force[&group].are(|members| !members.is_member(id))
@@ -169,12 +171,12 @@ impl<M: StateMachine> World<M> {
     }
 
     /// Without faults, all corrupted entries must be repaired under any leader.
-    pub(super) fn mend_all(&mut self) {
+    pub(super) fn await_repairs(&mut self) {
         if !self.any_spoilt() || self.violation.is_some() {
             return;
         }
         self.calm = true;
-        self.profile.calm_down();
+        self.profile.disable_faults();
         self.heal_links();
         for at in 0..self.hosts.len() {
             self.heal(at);
@@ -184,9 +186,9 @@ impl<M: StateMachine> World<M> {
         }
         let end = self.now + MENDED_NANOS;
         while self.any_spoilt() && self.now < end && self.violation.is_none() {
-            self.run_until(self.now + LOOKED_EVERY);
+            self.run_until(self.now + POLL_INTERVAL);
             // Members may have been removed meanwhile.
-            (0..self.hosts.len()).for_each(|at| self.look_for_mended(at));
+            (0..self.hosts.len()).for_each(|at| self.check_repaired(at));
         }
         if self.any_spoilt() && self.violation.is_none() {
             let what = format!("what other replicas have does not come back: {}", self.describe());
@@ -204,4 +206,4 @@ const SPOILT_LIFE: u64 = 200_000_000;
 /// The deadline for all repairs.
 const MENDED_NANOS: u64 = 60_000_000_000;
 /// How often the repairs are polled.
-const LOOKED_EVERY: u64 = 200_000_000;
+const POLL_INTERVAL: u64 = 200_000_000;

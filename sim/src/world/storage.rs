@@ -120,7 +120,7 @@ impl<M: StateMachine> World<M> {
         let (number, life) = (self.hosts[at].number, self.hosts[at].life);
         match error {
             None => {
-                self.look_for_mended(at);
+                self.check_repaired(at);
                 self.damage_promise(at);
                 self.begin_batch(at);
             }

@@ -198,7 +198,7 @@ codes! {
         "the data directory has another format version", next "start the version of the program that wrote it";
     /// The disk has no room.
     DiskFull = 25, Unavailable, ResourceExhausted, Nothing, Same,
-        "the disk is full", next "make room on the node's disk; it goes on by itself";
+        "the disk is full", next "make room on the node's disk; it resumes by itself";
     /// The disk reported an error.
     DiskFailed = 26, Error, Internal, Unknown, AfterChange,
         "the disk failed", next "check the disk, then restart the node; replace the disk if it happens again";
@@ -207,7 +207,7 @@ codes! {
         "the address cannot be used", next "stop what listens there, or choose another --address or --bolt-address";
     /// Peers that are needed do not answer.
     PeersDown = 28, Unavailable, Unavailable, Nothing, Same,
-        "peers do not answer", next "start them, or correct --peers; this node goes on waiting";
+        "peers do not answer", next "start them, or correct --peers; this node keeps waiting";
     /// A peer is in another cluster.
     PeerOfOtherCluster = 29, Error, FailedPrecondition, Nothing, AfterChange,
         "a peer is in another cluster", next "correct --peers so that it names one cluster only";

@@ -114,7 +114,7 @@ impl ClusterError {
     pub fn what(&self) -> String {
         match self {
             Self::NotLeader(leader) => format!("this node does not lead the partition, {leader} does"),
-            Self::NoLeader => "nobody leads the partition at the moment".into(),
+            Self::NoLeader => "the partition has no leader at the moment".into(),
             Self::NetworkError(what)
             | Self::UnknownOutcome(what)
             | Self::Unavailable(what)

@@ -36,7 +36,7 @@ pub trait Environment: Debug + Send + Sync {
     ) -> BoxFuture<'a, Result<Vec<ReadResponse>, ClusterError>>;
 
     /// Whether the local replica, which has admitted the reader, is known to have no result.
-    fn finds_nothing(&self, _partition: PartitionId, _question: &ReadOp, _timestamp: Timestamp) -> bool {
+    fn finds_nothing(&self, _partition: PartitionId, _read_op: &ReadOp, _timestamp: Timestamp) -> bool {
         false
     }
 

@@ -23,7 +23,7 @@ const DEFERRALS_MAX: u8 = 2;
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionRead {
     pub partition: PartitionId,
-    pub question: Arc<ReadOp>,
+    pub read_op: Arc<ReadOp>,
     pub after: Option<Vec<u8>>,
     /// Where an earlier response to this request ended.
     pub until: Option<Until>,
@@ -32,8 +32,8 @@ pub struct PartitionRead {
 
 impl PartitionRead {
     /// A request from the beginning, for as much as one response holds.
-    pub fn new(partition: PartitionId, question: impl Into<Arc<ReadOp>>) -> Self {
-        Self { partition, question: question.into(), after: None, until: None, limit: u32::MAX }
+    pub fn new(partition: PartitionId, read_op: impl Into<Arc<ReadOp>>) -> Self {
+        Self { partition, read_op: read_op.into(), after: None, until: None, limit: u32::MAX }
     }
 }
 

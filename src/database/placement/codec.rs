@@ -50,7 +50,7 @@ impl fmt::Display for DecodeError {
         match self {
             Self::Version(Some(version)) => write!(f, "format version {version} is not known here"),
             Self::Version(None) => f.write_str("there are no bytes"),
-            Self::Malformed => f.write_str("the bytes are not what the format says"),
+            Self::Malformed => f.write_str("the bytes do not match the format"),
             Self::Contradiction(what) => write!(f, "the bytes contradict themselves: {what}"),
         }
     }
@@ -78,7 +78,7 @@ impl MetaState {
             Some(&STATE_VERSION_WITH_ZONES) => {
                 let (state, zones): (Self, BTreeMap<_, _>) = decode(STATE_VERSION_WITH_ZONES, bytes)?;
                 if zones.is_empty() {
-                    return Err(DecodeError::Contradiction("zones are told of, and there are none"));
+                    return Err(DecodeError::Contradiction("the list of zones is empty"));
                 }
                 Self { zones, ..state }
             }
@@ -131,7 +131,7 @@ impl MetaState {
         }
         let is_valid_zone = |(node, zone): (&NodeId, &String)| names.contains(node) && is_zone(zone);
         if !self.zones.iter().all(is_valid_zone) {
-            return Err("a zone's name is not valid, or it is nobody's");
+            return Err("a zone has an invalid name, or belongs to no member");
         }
         if self.voting().next().is_none() {
             return Err("no member's replicas vote");
@@ -181,7 +181,7 @@ impl MetaState {
         if changing.len() < group.changing.len()
             || !changing.iter().all(|replica| desired.is_member(**replica))
         {
-            return Err("a replica is on its way that nobody wants, or twice");
+            return Err("a changing replica is not in the map, or is listed twice");
         }
         Ok(())
     }

@@ -115,9 +115,9 @@ impl fmt::Display for LevelRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Joiner { needed } => {
-                write!(f, "the cluster has feature level {needed}, which the node cannot do")
+                write!(f, "the cluster has feature level {needed}, which the node does not support")
             }
-            Self::Member(peer) => write!(f, "member {peer} is not known to be able to do the feature level"),
+            Self::Member(peer) => write!(f, "member {peer} is not known to support the feature level"),
         }
     }
 }
@@ -372,7 +372,7 @@ impl MetaGroup {
             Some((&STATE_VERSION_WITH_RESERVED, body)) => {
                 let ((level, reserved), state) = postcard::take_from_bytes(body).map_err(malformed)?;
                 if reserved == 0 || level < FeatureLevel::TRANSACTIONS {
-                    return Err(DecodeError::Contradiction("numbers are told of, and there are none"));
+                    return Err(DecodeError::Contradiction("the reserved timestamps are invalid"));
                 }
                 ((level, reserved), state)
             }
@@ -380,7 +380,7 @@ impl MetaGroup {
                 let ((level, reserved, registers), state): ((FeatureLevel, u64, Registers), _) =
                     postcard::take_from_bytes(body).map_err(malformed)?;
                 if registers.version() == 0 || level < FeatureLevel::CATALOGUE {
-                    return Err(DecodeError::Contradiction("registers are told of, and there are none"));
+                    return Err(DecodeError::Contradiction("the registers are invalid"));
                 }
                 return Ok(Self::new(MetaState::decode(state)?, level).with(reserved, registers));
             }
@@ -399,7 +399,7 @@ impl MetaGroup {
             }
         };
         if level == FeatureLevel::FIRST {
-            return Err(DecodeError::Contradiction("a level is told of, and it is the first"));
+            return Err(DecodeError::Contradiction("the first feature level is stated explicitly"));
         }
         Ok(Self::new(MetaState::decode(state)?, level).with(reserved, Registers::EMPTY))
     }
@@ -420,7 +420,7 @@ impl LevelCommand {
         let command = codec::decode(COMMAND_VERSION, bytes)?;
         match &command {
             Self::Admit { command, .. } if !admits_node(command) => {
-                Err(DecodeError::Contradiction("a node is let in by a command that lets in nobody"))
+                Err(DecodeError::Contradiction("an admission wraps a command that admits no node"))
             }
             Self::Admit { .. }
             | Self::Raise { .. }

@@ -62,10 +62,10 @@ pub struct Outstanding {
 }
 
 impl<'a> Plan<'a> {
-    /// The plan for a state in which no member is absent.
+    /// What the ring proposes for a state, without balancing.
     #[must_use]
     pub fn of(state: &'a MetaState) -> Self {
-        Self::with_absent(state, &BTreeSet::new())
+        Self::of_ring(state, &BTreeSet::new())
     }
 
     /// The plan for a state in which some members are [absent](super::MetaGroup::absent).

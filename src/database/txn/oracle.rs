@@ -127,7 +127,7 @@ impl<T> Oracle<T> {
     }
 
     /// Queues a request for a timestamp.
-    pub fn ask(&mut self, requester: T) {
+    pub fn enqueue(&mut self, requester: T) {
         self.waiting.push(requester);
     }
 

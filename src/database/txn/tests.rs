@@ -243,7 +243,7 @@ fn timestamps_follow_the_monotonic_clock_and_anchors_the_wall_clock() {
     let mut oracle = Oracle::new(Index::ZERO, 10_000_000);
     oracle.on_applied(Index::ZERO, Timestamp(100));
     let mut issue = |monotonic_micros, unix_micros| {
-        oracle.ask(());
+        oracle.enqueue(());
         assert!(oracle.begin_round());
         oracle.on_confirmed();
         let anchor = oracle.on_time(ClockReading { monotonic_micros, unix_micros });

@@ -114,7 +114,7 @@ impl core::fmt::Display for FeatureLevel {
 
 impl core::fmt::Display for UnknownLevel {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "this program can do feature levels 1 to {}, not {}", FeatureLevel::CURRENT, self.0)
+        write!(f, "this program supports feature levels 1 to {}, not {}", FeatureLevel::CURRENT, self.0)
     }
 }
 

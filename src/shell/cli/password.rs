@@ -29,7 +29,7 @@ pub(super) fn credentials(
     ) {
         (Some(file), _) => read(&file)?,
         (None, Some(password)) => password,
-        (None, None) => ask(&format!("Password of {user}: "), "--password-file or KOTOBA_PASSWORD")?,
+        (None, None) => prompt(&format!("Password of {user}: "), "--password-file or KOTOBA_PASSWORD")?,
     };
     Ok(Some(Credentials::new(user, password)))
 }
@@ -42,8 +42,8 @@ pub(super) fn new(user: &str, file: Option<&Path>) -> Result<String, ClusterErro
     if !io::stdin().is_terminal() {
         return first_line(io::stdin().lines().next().unwrap_or(Ok(String::new())), "standard input");
     }
-    let password = ask(&format!("New password of {user}: "), "--new-password-file")?;
-    if password != ask("Once more: ", "--new-password-file")? {
+    let password = prompt(&format!("New password of {user}: "), "--new-password-file")?;
+    if password != prompt("Once more: ", "--new-password-file")? {
         return Err(usage("the two passwords differ"));
     }
     Ok(password)
@@ -53,7 +53,7 @@ fn read(file: &Path) -> Result<String, ClusterError> {
     first_line(fs::read_to_string(file), &file.display().to_string())
 }
 
-fn ask(question: &str, instead: &str) -> Result<String, ClusterError> {
+fn prompt(question: &str, instead: &str) -> Result<String, ClusterError> {
     let terminal = Term::stderr();
     if !terminal.is_term() {
         return Err(usage(&format!("there is no terminal to ask for a password: give it with {instead}")));

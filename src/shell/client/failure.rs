@@ -129,7 +129,7 @@ impl RetryState {
         if self.maybe_applied {
             let RequestName { client_id, request_id } = request;
             let what = format!(
-                "no answer to request {request_id} of client {client_id} within {seconds:.1} s, the last attempt said: {last}"
+                "no answer to request {request_id} of client {client_id} within {seconds:.1} s, the last attempt failed with: {last}"
             );
             return ClusterError::new(ErrorCode::UnknownOutcome, what);
         }

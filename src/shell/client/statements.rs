@@ -242,7 +242,7 @@ impl Client {
         let mut service = self.shared.channels.transactions(address)?;
         let mut request = Request::new(ReceiverStream::new(stream));
         read_level::write_options(&options, request.metadata_mut());
-        notifications::ask(request.metadata_mut());
+        notifications::request(request.metadata_mut());
         let call = service.transact(request);
         match timeout(self.shared.options.attempt_timeout, call).await {
             Err(_) => Err(CallKind::Read.timeout_error(address)),

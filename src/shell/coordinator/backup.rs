@@ -46,7 +46,7 @@ impl TransactionManager {
             for op in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
                 let read =
                     |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, op.clone()) };
-                reader.core.ask(self.router.partitions().map(read).collect()).await?;
+                reader.core.fetch(self.router.partitions().map(read).collect()).await?;
             }
             Ok(v1::BeginBackupResponse { number: reader.core.timestamp().0, registers })
         })

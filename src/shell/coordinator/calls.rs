@@ -27,7 +27,7 @@ pub(super) const REQUEST_BYTES_MAX: usize = 32 << 10;
 pub(super) enum Call {
     /// Unused. It keeps the numbers of the other variants.
     Retired,
-    /// An encoded `LookRequest`.
+    /// An encoded `SnapshotReadRequest`.
     Read {
         window: Option<LeaderWindow>,
         #[serde(with = "serde_bytes")]
@@ -57,7 +57,7 @@ pub(super) enum Call {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
     Timestamp(Grant),
-    /// An encoded `LookResponse`.
+    /// An encoded `SnapshotReadResponse`.
     Read(#[serde(with = "serde_bytes")] Vec<u8>),
     Failed {
         code: String,

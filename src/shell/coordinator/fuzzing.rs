@@ -55,14 +55,19 @@ pub fn recode_read_requests(requests: &[&[u8]]) -> Vec<Option<Vec<u8>>> {
 /// Decodes a read response, and the entities in it.
 #[must_use]
 pub fn decode_read_response(bytes: &[u8]) -> Option<DecodedMessage> {
-    let answer = v1::LookAnswer { looked: bytes.to_vec().into(), ..v1::LookAnswer::default() };
+    let answer =
+        v1::SnapshotReadResult { response_bytes: bytes.to_vec().into(), ..v1::SnapshotReadResult::default() };
     let (index, response) = read_answer(&answer).ok()?;
     let entities = response.found.iter().map(|found| match found.edge {
         None => values::node(found).map(Value::Node),
         Some(_) => values::relationship(found).map(Value::Relationship),
     });
     let values = entities.collect::<Result<_, _>>().ok()?;
-    Some(DecodedMessage { bytes: write_answer(Ok((index, response))).looked.into(), values, fragment: None })
+    Some(DecodedMessage {
+        bytes: write_answer(Ok((index, response))).response_bytes.into(),
+        values,
+        fragment: None,
+    })
 }
 
 /// Decodes a remote request.

@@ -67,8 +67,8 @@ impl TransactionManager {
     /// Serves another node's batch of read requests.
     pub fn answer(
         self: &Arc<Self>,
-        request: Request<v1::LookRequest>,
-    ) -> BoxFuture<'_, Result<v1::LookResponse, ClusterError>> {
+        request: Request<v1::SnapshotReadRequest>,
+    ) -> BoxFuture<'_, Result<v1::SnapshotReadResponse, ClusterError>> {
         Box::pin(async move {
             let (window, memory) =
                 (leader_window::read(request.metadata()), self.reads.response_memory(usize::MAX));
@@ -103,17 +103,20 @@ impl TransactionManager {
 
     async fn answer_within(
         self: &Arc<Self>,
-        request: v1::LookRequest,
+        request: v1::SnapshotReadRequest,
         window: Option<LeaderWindow>,
         memory: &ResponseMemory,
-    ) -> Result<v1::LookResponse, ClusterError> {
-        if request.errand.is_empty() {
+    ) -> Result<v1::SnapshotReadResponse, ClusterError> {
+        if request.remote_request.is_empty() {
             return self.reads.serve_batch(request, window, memory).await;
         }
         self.window.observe(window);
-        let response = self.serve_remote_request(&request.errand).await?.into();
-        Ok(v1::LookResponse {
-            answers: vec![v1::LookAnswer { looked: response, ..v1::LookAnswer::default() }],
+        let response = self.serve_remote_request(&request.remote_request).await?.into();
+        Ok(v1::SnapshotReadResponse {
+            answers: vec![v1::SnapshotReadResult {
+                response_bytes: response,
+                ..v1::SnapshotReadResult::default()
+            }],
         })
     }
 
@@ -136,7 +139,8 @@ impl TransactionManager {
                 Ok(Reply::Scrubbed(self.scrubbed()))
             }
             Call::Read { window, request } => {
-                let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
+                let request =
+                    v1::SnapshotReadRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
                 let response = Box::pin(self.answer_within(request, window, &memory())).await?;
                 let too_large = ErrorCode::TooLarge.to_string();
                 if response.answers.iter().any(|answer| answer.error_code == too_large) {

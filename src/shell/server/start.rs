@@ -9,7 +9,12 @@
 mod protection;
 mod shutdown;
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
@@ -152,6 +157,8 @@ pub struct RunningNode {
     stop_deadline: Duration,
     /// Ends when the node has stopped.
     ended: JoinHandle<Result<(), ClusterError>>,
+    /// The error that ended the node, for callers that do not own `ended`.
+    pub(crate) failure: Arc<OnceLock<String>>,
 }
 
 impl RunningNode {
@@ -241,9 +248,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     #[cfg(madsim)]
     let local_bolt = None;
     if config.without_passwords {
-        tracing::warn!(
-            "gRPC at {address} asks nobody for a password: restart without --without-passwords soon"
-        );
+        tracing::warn!("gRPC at {address} requires no password: restart without --without-passwords soon");
     }
 
     let exposure = Exposure {
@@ -290,6 +295,8 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
         close,
     };
     let network = config.tuning.network.clone();
+    let failure = Arc::new(OnceLock::new());
+    let recorded = Arc::clone(&failure);
     let ended = kotoba_runtime::spawn(async move {
         let _lock = lock;
         let shutdown = stop_requested(closing.clone());
@@ -317,10 +324,11 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
         }
         if let Err(error) = &result {
             tracing::error!("{error}");
+            recorded.get_or_init(|| error.what());
         }
         result
     });
-    Ok(RunningNode { services, address, incarnation, stop, stop_deadline, ended })
+    Ok(RunningNode { services, address, incarnation, stop, stop_deadline, ended, failure })
 }
 
 async fn stop_requested(mut stopping: watch::Receiver<bool>) {
@@ -413,7 +421,7 @@ impl Startup {
         let ended = tokio::select! {
             biased;
             () = stop_requested(stopping) => Ok(()),
-            error = node.peers.ousted() => Err(error),
+            error = node.peers.evicted() => Err(error),
             error = standalone::claimed(&config.data_dir, self.server.claims(), yields) => Err(error),
             error = protection::until_unprotected(config, &node.transactions) => Err(error),
             error = announcer.keep_registered(&node.handle) => Err(error),

@@ -17,10 +17,10 @@ use madsim::{
 
 use super::{
     cluster::{Cluster, Machine},
-    dice::Dice,
     disk::Disks,
     load::Load,
     operator::Operator,
+    random::SharedChooser,
 };
 use crate::{
     check::{Check, Violation},
@@ -40,7 +40,7 @@ const POLL: Duration = Duration::from_millis(400);
 pub(super) struct Shortage {
     cluster: Arc<Cluster>,
     operator: Operator,
-    dice: Dice,
+    random: SharedChooser,
     dead: Machine,
 }
 
@@ -52,16 +52,16 @@ impl Shortage {
     pub(super) async fn begin(
         cluster: &Arc<Cluster>,
         operator: &Operator,
-        dice: &Dice,
+        random: &SharedChooser,
     ) -> Result<Self, Failure> {
         let nodes = cluster.nodes();
-        let dead = nodes[dice.below(Topic::Members, 1, nodes.len() as u64) as usize].clone();
+        let dead = nodes[random.below(Topic::Members, 1, nodes.len() as u64) as usize].clone();
         let shortage =
-            Self { cluster: Arc::clone(cluster), operator: operator.clone(), dice: dice.clone(), dead };
+            Self { cluster: Arc::clone(cluster), operator: operator.clone(), random: random.clone(), dead };
         operator.restore(cluster).await?;
         for node in nodes {
             let quarters =
-                dice.with(|choices| choices.one_of(Topic::Disk, node.number.into(), &SPARE_QUARTERS));
+                random.with(|choices| choices.one_of(Topic::Disk, node.number.into(), &SPARE_QUARTERS));
             simulator::<Disks>().limit(node.id, Some(reserve_bytes() + quarters * REPLICA_BYTES / 4));
         }
         sleep(REPORT_DELAY).await;
@@ -75,7 +75,7 @@ impl Shortage {
 
     /// Another program fills some disks to half of their reserves, for a while.
     pub(super) fn crowd(&self) {
-        let draw = |bound| self.dice.below(Topic::Disk, 0, bound);
+        let draw = |bound| self.random.below(Topic::Disk, 0, bound);
         if draw(3) < 2 {
             return;
         }
@@ -85,7 +85,7 @@ impl Shortage {
             simulator::<Disks>().leave_free(node.id, Some(reserve_bytes() / 2));
             let (cluster, id) = (Arc::clone(&self.cluster), node.id);
             madsim::task::spawn(async move {
-                cluster.outlast(length).await;
+                cluster.await_fault_end(length).await;
                 simulator::<Disks>().leave_free(id, None);
             });
         }
@@ -94,7 +94,7 @@ impl Shortage {
     /// After the faults the rebuild ends or says why it waits, and no replica has taken a disk's reserve. Then the disks grow, and
     /// the member returns.
     pub(super) async fn end(self, load: &Load) -> Result<(), Failure> {
-        self.cluster.mend();
+        self.cluster.reconnect();
         let absent = format!("node {} is absent", self.dead.name());
         let outcome = self.await_warnings(load, |warnings| {
             let has = |words: &str| warnings.iter().any(|warning| warning.contains(words));

@@ -24,10 +24,10 @@ use madsim::{
 use super::{
     certificates::{Certificates, tls_files},
     cluster::Cluster,
-    dice::Dice,
     load::Load,
     profile::Profile,
-    registers::{Ask, FIRST, Told},
+    random::SharedChooser,
+    registers::{FIRST, RegisterOperation, Told},
 };
 use crate::{
     check::{Verdict, Violation, liveness::Liveness, real_time::RealTime},
@@ -53,11 +53,11 @@ pub(super) struct Register {
 
 /// What clients did.
 #[derive(Debug, Default)]
-pub(super) struct Book {
+pub(super) struct ClientHistory {
     /// Writes, and reads that must be linearizable.
-    pub(super) history: History<Ask, Told>,
+    pub(super) history: History<RegisterOperation, Told>,
     /// Those, plus reads at session consistency.
-    pub(super) sessions: History<Ask, Told>,
+    pub(super) sessions: History<RegisterOperation, Told>,
     /// Values whose writes definitely failed, by register.
     pub(super) refused: BTreeMap<u64, Vec<String>>,
     /// The outcome of each node creation, by key.
@@ -93,7 +93,7 @@ pub(super) enum Fate {
 pub(super) struct Clients {
     /// The registers, in order.
     pub(super) registers: Vec<Register>,
-    book: Arc<Mutex<Book>>,
+    book: Arc<Mutex<ClientHistory>>,
     insist: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
     /// Their machines.
@@ -161,9 +161,9 @@ impl Clients {
         profile: &Profile,
         registers: &[Register],
         certificates: &Certificates,
-        (dice, load): (&Dice, &Load),
+        (random, load): (&SharedChooser, &Load),
     ) -> Self {
-        let book = Arc::<Mutex<Book>>::default();
+        let book = Arc::<Mutex<ClientHistory>>::default();
         let insist = Arc::<AtomicBool>::default();
         let start = |number: u8| {
             let one = One {
@@ -175,7 +175,7 @@ impl Clients {
                 book: Arc::clone(&book),
                 load: load.clone(),
                 insist: Arc::clone(&insist),
-                dice: dice.clone(),
+                random: random.clone(),
                 insisting: Chooser::new(Seeded::new(number.into())),
             };
             let addresses = cluster.nodes().iter().map(|node| node.address.to_string()).collect();
@@ -187,7 +187,7 @@ impl Clients {
     }
 
     /// Waits until each has ended, once the load is closed. Returns what all of them did.
-    pub(super) async fn stop(self) -> (Vec<Register>, Book) {
+    pub(super) async fn stop(self) -> (Vec<Register>, ClientHistory) {
         for task in self.tasks {
             task.await.expect("nobody kills a client's machine");
         }
@@ -197,7 +197,7 @@ impl Clients {
     }
 
     /// Makes clients issue requests without idling, independent of the run's choices. Resets the liveness counters.
-    pub(super) fn insist(&self) {
+    pub(super) fn saturate(&self) {
         self.insist.store(true, Ordering::Relaxed);
         lock(&self.book).liveness = Liveness::since(now());
     }
@@ -207,7 +207,7 @@ impl Clients {
         self.registers.iter().map(|register| register.partition.group()).collect()
     }
 
-    /// The answers since the call of `insist`.
+    /// The answers since the call of `saturate`.
     pub(super) fn liveness(&self) -> Liveness {
         lock(&self.book).liveness.clone()
     }
@@ -218,7 +218,7 @@ impl Clients {
     }
 }
 
-fn lock(book: &Mutex<Book>) -> MutexGuard<'_, Book> {
+fn lock(book: &Mutex<ClientHistory>) -> MutexGuard<'_, ClientHistory> {
     book.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -230,11 +230,11 @@ struct One {
     seen: BTreeMap<PartitionId, u64>,
     profile: Profile,
     registers: Vec<Register>,
-    book: Arc<Mutex<Book>>,
+    book: Arc<Mutex<ClientHistory>>,
     load: Load,
     insist: Arc<AtomicBool>,
-    dice: Dice,
-    /// Its source of operations after `insist`.
+    random: SharedChooser,
+    /// Its source of operations after `saturate`.
     insisting: Chooser,
 }
 
@@ -252,7 +252,7 @@ impl One {
         let client = Client::connect(addresses, options).await.expect("addresses and certificates are good");
         while self.load.admit().await {
             let (number, think) = (u32::from(self.number), nanos(self.profile.shared.think));
-            let (wait, asks) = self.dice.with(|choices| workload::wake(choices, number, think));
+            let (wait, asks) = self.random.with(|choices| workload::wake(choices, number, think));
             sleep(Duration::from_nanos(wait)).await;
             if !asks && !self.insist.load(Ordering::Relaxed) {
                 continue;
@@ -272,7 +272,7 @@ impl One {
         if self.insist.load(Ordering::Relaxed) {
             return self.insisting.below(Topic::Client, client, below);
         }
-        self.dice.below(Topic::Client, client, below)
+        self.random.below(Topic::Client, client, below)
     }
 
     fn register(&mut self) -> usize {
@@ -303,7 +303,7 @@ impl One {
         let value = format!("c{}-{}", self.number, self.serial);
         let begun = self.begin(self.log_of(at));
         let outcome = client.execute(update(&cid, &value), Some(partition)).await;
-        let ask = Ask::Write { register: at as u64, value };
+        let ask = RegisterOperation::Write { register: at as u64, value };
         match (fate_of(&outcome), outcome) {
             (Fate::Done, Ok(receipt)) => self.answered(begun, ask, Told::Written, receipt.index),
             (Fate::Refused, _) => self.refused(ask),
@@ -323,7 +323,7 @@ impl One {
         let mode = if leased { ReadMode::Lease } else { ReadMode::Index };
         let from = ReadFrom { partition: Some(partition), min_index, mode, ..ReadFrom::with(consistency) };
         let begun = self.begin(self.log_of(at));
-        let ask = Ask::Read { register: at as u64 };
+        let ask = RegisterOperation::Read { register: at as u64 };
         match client.entity_at(&cid, from).await {
             Ok((found, index)) => {
                 let value = found.map_or_else(|| "nothing".into(), |entity| value_of(&entity.properties));
@@ -352,7 +352,12 @@ impl One {
         Begun { partition, after, invoked: now() }
     }
 
-    fn operation(&self, begun: Begun, ask: Ask, end: End<Told>) -> Operation<Ask, Told> {
+    fn operation(
+        &self,
+        begun: Begun,
+        ask: RegisterOperation,
+        end: End<Told>,
+    ) -> Operation<RegisterOperation, Told> {
         Operation {
             client: self.number.into(),
             serial: self.serial,
@@ -363,18 +368,18 @@ impl One {
         }
     }
 
-    fn answered(&mut self, begun: Begun, ask: Ask, answer: Told, index: u64) {
+    fn answered(&mut self, begun: Begun, ask: RegisterOperation, answer: Told, index: u64) {
         self.seen.insert(begun.partition, index);
         let (group, index) = (begun.partition.group(), Index(index));
         let mut book = lock(&self.book);
         let verdict = match ask {
-            Ask::Write { .. } => book.real_time.wrote(group, begun.after, index),
-            Ask::Read { .. } => book.real_time.read(group, begun.after, index),
+            RegisterOperation::Write { .. } => book.real_time.wrote(group, begun.after, index),
+            RegisterOperation::Read { .. } => book.real_time.read(group, begun.after, index),
         };
         book.judge(verdict);
         match ask {
-            Ask::Write { .. } => book.liveness.wrote(group, begun.invoked),
-            Ask::Read { .. } => book.liveness.read(group, begun.invoked),
+            RegisterOperation::Write { .. } => book.liveness.wrote(group, begun.invoked),
+            RegisterOperation::Read { .. } => book.liveness.read(group, begun.invoked),
         }
         let operation = self.operation(begun, ask, End::Answered { at: now(), answer, index });
         book.sessions.operations.push(operation.clone());
@@ -382,7 +387,7 @@ impl One {
         book.answered += 1;
     }
 
-    fn answered_in_session(&mut self, begun: Begun, ask: Ask, answer: Told, index: u64) {
+    fn answered_in_session(&mut self, begun: Begun, ask: RegisterOperation, answer: Told, index: u64) {
         self.seen.insert(begun.partition, index);
         let end = End::Answered { at: now(), answer, index: Index(index) };
         let operation = self.operation(begun, ask, end);
@@ -392,17 +397,17 @@ impl One {
         book.session_reads += 1;
     }
 
-    fn unanswered(&self, begun: Begun, ask: Ask) {
+    fn unanswered(&self, begun: Begun, ask: RegisterOperation) {
         let operation = self.operation(begun, ask, End::Unknown);
         let mut book = lock(&self.book);
         book.history.operations.push(operation);
         book.unanswered += 1;
     }
 
-    fn refused(&self, ask: Ask) {
+    fn refused(&self, ask: RegisterOperation) {
         let mut book = lock(&self.book);
         book.unanswered += 1;
-        if let Ask::Write { register, value } = ask {
+        if let RegisterOperation::Write { register, value } = ask {
             book.refused.entry(register).or_default().push(value);
         }
     }
@@ -417,7 +422,7 @@ struct Begun {
     invoked: TrueTime,
 }
 
-impl Book {
+impl ClientHistory {
     fn judge(&mut self, verdict: Verdict) {
         if let Err(violation) = verdict {
             self.violation.get_or_insert(violation);

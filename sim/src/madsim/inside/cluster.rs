@@ -19,11 +19,11 @@ use tokio::sync::{Notify, watch};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
+    auditor::Auditor,
     certificates::{Certificates, tls_files},
     disk::{Disks, End},
     health::AlarmLog,
     host::Ears,
-    overseer::Overseer,
     profile::Profile,
     regions::Region,
     store::{AuditedStore, BufferedStore, RedbStore, StoreDamage},
@@ -59,7 +59,7 @@ pub(super) struct Cluster {
     pub(super) stores: Stores,
     pub(super) alarms: AlarmLog,
     ears: Ears,
-    overseer: Overseer,
+    auditor: Auditor,
     are_faults_over: watch::Sender<bool>,
 }
 
@@ -155,14 +155,14 @@ impl Cluster {
     pub(super) fn start(
         profile: &Profile,
         handle: Handle,
-        (ears, overseer): (Ears, Overseer),
+        (ears, auditor): (Ears, Auditor),
         certificates: &Certificates,
     ) -> Arc<Self> {
         let (troubles, upgraded, stores) = (Troubles::default(), Upgraded::default(), Stores::default());
         let addresses: Vec<SocketAddr> = (1..=profile.nodes()).map(address).collect();
         let alarms = AlarmLog::default();
         if has_small_storage(profile) {
-            overseer.audit_logs();
+            auditor.audit_logs();
         }
         let mut nodes = Vec::new();
         for (number, &address) in (1..).zip(&addresses) {
@@ -174,7 +174,7 @@ impl Cluster {
                 forgets_peers: Arc::clone(&forgets_peers),
                 small: has_small_storage(profile).then(|| SmallStorage::draw(settings.clone())),
                 settings,
-                overseer: overseer.clone(),
+                auditor: auditor.clone(),
                 stop: Arc::clone(&stop),
                 number,
                 address,
@@ -212,7 +212,7 @@ impl Cluster {
             stores,
             alarms,
             ears,
-            overseer,
+            auditor,
             are_faults_over: watch::Sender::new(false),
         })
     }
@@ -241,7 +241,7 @@ impl Cluster {
     }
 
     /// Waits for the end of one fault, which comes early if all faults end.
-    pub(super) async fn outlast(&self, duration: Duration) {
+    pub(super) async fn await_fault_end(&self, duration: Duration) {
         let mut are_over = self.are_faults_over.subscribe();
         drop(madsim::time::timeout(duration, are_over.wait_for(|are_over| *are_over)).await);
     }
@@ -299,7 +299,7 @@ impl Cluster {
     /// The data directory of a node that was killed is lost.
     pub(super) fn wipe(&self, machine: &Machine) {
         simulator::<Disks>().wipe(machine.id, Path::new(DATA));
-        self.overseer.wiped(machine.id);
+        self.auditor.wiped(machine.id);
     }
 
     /// Makes a node support the highest feature level from its next start.
@@ -326,13 +326,13 @@ impl Cluster {
 
     /// Whether a node's disk was damaged and has not been replaced.
     pub(super) fn is_damaged(&self, machine: &Machine) -> bool {
-        self.overseer.is_damaged(machine.id)
+        self.auditor.is_damaged(machine.id)
     }
 
     /// Damages a node's log; `pick` chooses where. Returns whether there was something to damage.
     pub(super) fn damage(&self, machine: &Machine, pick: impl FnMut(u64) -> u64) -> bool {
         let Some(what) = simulator::<Disks>().damage(machine.id, pick) else { return false };
-        self.overseer.damaged(machine.id);
+        self.auditor.damaged(machine.id);
         self.fault(Situation::Damaged.name(), &format!("n{}: {what}", machine.number));
         true
     }
@@ -355,12 +355,12 @@ impl Cluster {
         self.set(machine, State::Down);
         *lock(&machine.exits) += 1;
         self.handle.kill(machine.id);
-        self.overseer.killed(machine.id);
+        self.auditor.killed(machine.id);
         simulator::<Disks>().end(machine.id, end);
         simulator::<Wires>().end(machine.id, end == End::PowerLost);
     }
 
-    /// Asks a node to stop gracefully. [`Self::look_after`] restarts it once it has.
+    /// Asks a node to stop gracefully. [`Self::supervise`] restarts it once it has.
     pub(super) fn stop(&self, machine: &Machine) {
         self.note("graceful-stops", &machine.name());
         machine.stop.notify_one();
@@ -392,13 +392,13 @@ impl Cluster {
 
     /// Supervises the machines forever. It kills those that crashed inside a disk operation, and restarts processes that exited by
     /// themselves.
-    pub(super) async fn look_after(self: Arc<Self>) {
+    pub(super) async fn supervise(self: Arc<Self>) {
         loop {
             for machine in &self.nodes {
                 if self.state(machine) == State::Down {
                     continue;
                 }
-                if self.overseer.is_harmed(machine.id) {
+                if self.auditor.is_harmed(machine.id) {
                     self.replace(machine, "some of its log is lost");
                 } else if simulator::<Disks>().has_halted(machine.id) {
                     self.note("crashed-in-disk-operation", &format!("n{}", machine.number));
@@ -407,7 +407,7 @@ impl Cluster {
                     self.later(machine, Duration::from_millis(200));
                 } else if self.is_up(machine) && self.handle.is_exit(machine.id) {
                     self.note("process-ended", &format!("n{}", machine.number));
-                    if self.is_damaged(machine) || self.overseer.has_discarded_all(machine.id) {
+                    if self.is_damaged(machine) || self.auditor.has_discarded_all(machine.id) {
                         self.replace(machine, "it does not start");
                     } else {
                         self.kill(machine, End::Killed);
@@ -439,11 +439,11 @@ impl Cluster {
     /// Heals all faults, and starts all nodes.
     pub(super) fn heal(&self) {
         lock(&self.excluded).clear();
-        self.mend();
+        self.reconnect();
     }
 
     /// The same, except for the excluded nodes.
-    pub(super) fn mend(&self) {
+    pub(super) fn reconnect(&self) {
         simulator::<Wires>().heal();
         for machine in &self.nodes {
             simulator::<Disks>().heal(machine.id);
@@ -470,7 +470,7 @@ struct Plan {
     store_damage: PendingDamage,
     small: Option<SmallStorage>,
     settings: Stream,
-    overseer: Overseer,
+    auditor: Auditor,
     number: u8,
     address: SocketAddr,
     peers: Vec<String>,
@@ -550,7 +550,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
     let flush_every = plan.small.and_then(|small| small.flush_every);
     node.add_database(BufferedStore::new(AuditedStore::new(
         store,
-        plan.overseer.clone(),
+        plan.auditor.clone(),
         &plan.profile,
         flush_every,
     )))

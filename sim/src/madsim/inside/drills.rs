@@ -18,13 +18,13 @@ use madsim::{
 };
 
 use super::{
+    auditor::{Auditor, Loss, stored_commits},
     clients,
     cluster::{Cluster, Machine},
-    dice::Dice,
     disk::{Disks, Effect, End, LOG_DIR, MAP_FILE, SNAPSHOT_DIR, Site},
     operator,
-    overseer::{Loss, Overseer, stored_commits},
     profile::Conditions,
+    random::SharedChooser,
     store::StoreDamage,
     verdict,
     wire::Wires,
@@ -67,9 +67,9 @@ enum Drill {
 /// Runs on a client's machine.
 pub(super) struct Drills {
     pub(super) cluster: Arc<Cluster>,
-    pub(super) overseer: Overseer,
+    pub(super) auditor: Auditor,
     pub(super) conditions: Conditions,
-    pub(super) dice: Dice,
+    pub(super) random: SharedChooser,
     pub(super) client: Client,
     /// Whether the first drill is a move, and every loss of a state takes the whole store and the placement map.
     pub(super) loses_map: bool,
@@ -111,7 +111,7 @@ impl Drills {
         // The others need a quorum without the victim.
         let possible = if nodes.len() < 3 { &all[..3] } else { &all[..] };
         for turn in 0..DRILLS {
-            self.dice.with(|choices| choices.next_turn_of_faults());
+            self.random.with(|choices| choices.next_turn_of_faults());
             let Some(drawn) = self.below(possible.len() + 1).checked_sub(1) else { continue };
             let drill = if turn == 0 && self.loses_map && nodes.len() >= 3 { Move } else { possible[drawn] };
             let victim = &nodes[self.below(nodes.len())];
@@ -169,7 +169,7 @@ impl Drills {
     }
 
     fn below(&self, bound: usize) -> usize {
-        usize::try_from(self.dice.below(Topic::Spoil, 0, bound as u64)).expect("below a size")
+        usize::try_from(self.random.below(Topic::Spoil, 0, bound as u64)).expect("below a size")
     }
 
     fn pick<T: Copy>(&self, list: &[T]) -> T {
@@ -190,7 +190,7 @@ impl Drills {
     }
 
     fn some_leader(&self) -> Option<&Machine> {
-        let leader = self.pick(&self.overseer.leaders()).1?;
+        let leader = self.pick(&self.auditor.leaders()).1?;
         self.cluster.nodes().iter().find(|node| node.id == leader)
     }
 
@@ -220,7 +220,7 @@ impl Drills {
         );
         let corrupts =
             matches!(site, Site::SnapshotBuild | Site::SnapshotReceipt) && self.pick(&[false, true]);
-        let skip = self.dice.below(Topic::Spoil, 0, site.operations());
+        let skip = self.random.below(Topic::Spoil, 0, site.operations());
         simulator::<Disks>().set_trap(
             machine.id,
             site,
@@ -325,18 +325,14 @@ impl Drills {
         self.restart_all_but(victim);
         sleep(Duration::from_secs(3)).await;
         let Some(leader) = self.some_leader().filter(|leader| leader.id != victim.id) else { return Ok(()) };
-        let applied = self
-            .overseer
-            .replicas(leader.id)
-            .iter()
-            .map(|(group, status)| (*group, status.applied))
-            .collect();
-        self.overseer.set_loss(leader.id, Some(Loss::Payloads));
+        let applied =
+            self.auditor.replicas(leader.id).iter().map(|(group, status)| (*group, status.applied)).collect();
+        self.auditor.set_loss(leader.id, Some(Loss::Payloads));
         self.damage_payloads(leader, &applied, leader);
         self.cluster.note("running-leaders-damaged", &leader.name());
         self.settle().await?;
         self.turn_logs_over().await?;
-        self.overseer.set_loss(leader.id, None);
+        self.auditor.set_loss(leader.id, None);
         Ok(())
     }
 
@@ -351,9 +347,9 @@ impl Drills {
             sleep(Duration::from_secs(1)).await;
             simulator::<Disks>().take_sprung(victim.id);
         }
-        let before = self.overseer.replicas(victim.id);
+        let before = self.auditor.replicas(victim.id);
         self.until(|| {
-            let (stored, replicas) = (stored_commits(victim.id).1, self.overseer.replicas(victim.id));
+            let (stored, replicas) = (stored_commits(victim.id).1, self.auditor.replicas(victim.id));
             let (group, _) = replicas.iter().find(|(group, status)| {
                 status.commit
                     > stored.get(group).map_or(Index::ZERO, |(_, at)| at.index).max(status.start.index)
@@ -365,7 +361,7 @@ impl Drills {
         self.cluster.nodes().iter().for_each(|node| self.kill(node));
         self.cluster.restart(victim);
         self.until(|| {
-            let after = self.overseer.replicas(victim.id);
+            let after = self.auditor.replicas(victim.id);
             let (group, _) = before
                 .iter()
                 .find(|(group, old)| after.get(group).is_none_or(|new| new.applied < old.commit))?;
@@ -391,7 +387,7 @@ impl Drills {
             self.turn_logs_over().await?;
         }
         if self.pick(&[false, true, true]) {
-            self.overseer.advance_stored_commits(leader.id);
+            self.auditor.advance_stored_commits(leader.id);
         }
         self.restart_disturbed(leader, &[Site::Log, Site::Installation]).await;
         Ok(())
@@ -405,7 +401,7 @@ impl Drills {
         }
         self.await_trap(Duration::from_millis(400)).await;
         self.await_placement(&[]).await?;
-        self.until(|| self.overseer.leftover(victim.id).map(|group| format!("data of {group} is left")))
+        self.until(|| self.auditor.leftover(victim.id).map(|group| format!("data of {group} is left")))
             .await?;
         self.await_placement(&[victim.name()]).await
     }
@@ -413,8 +409,9 @@ impl Drills {
     /// Makes these nodes voters, and waits until no replica moves.
     async fn await_placement(&self, voters: &[String]) -> Result<(), Failure> {
         let end = now() + WAIT_TIMEOUT;
-        while let Some(left) =
-            operator::look(&self.client, voters).await.unwrap_or_else(|error| Some(error.to_string()))
+        while let Some(left) = operator::restore_roles(&self.client, voters)
+            .await
+            .unwrap_or_else(|error| Some(error.to_string()))
         {
             if now() >= end {
                 return Err(
@@ -439,14 +436,14 @@ impl Drills {
             .filter(|node| hits_all || node.id == victim.id || Some(node.number) == second)
         {
             let commits: BTreeMap<_, _> = self
-                .overseer
+                .auditor
                 .replicas(machine.id)
                 .iter()
                 .map(|(group, status)| (*group, status.commit))
                 .collect();
             self.cluster.kill(machine, End::Killed);
             simulator::<Disks>().write_back(machine.id);
-            self.overseer.set_loss(machine.id, Some(loss));
+            self.auditor.set_loss(machine.id, Some(loss));
             match loss {
                 Loss::Payloads => self.damage_payloads(machine, &commits, victim),
                 Loss::Records => self.damage_records(machine),
@@ -478,7 +475,7 @@ impl Drills {
         if loss != Loss::State {
             self.turn_logs_over().await?;
         }
-        self.cluster.nodes().iter().for_each(|node| self.overseer.set_loss(node.id, None));
+        self.cluster.nodes().iter().for_each(|node| self.auditor.set_loss(node.id, None));
         self.cluster.note("nodes-self-repaired", &victim.name());
         Ok(())
     }
@@ -553,7 +550,7 @@ impl Drills {
                 let newest = kept[kept.len() - 1];
                 if newest.0 > mark.0 + SEGMENTS_MAX {
                     let replicas: Vec<_> = self
-                        .overseer
+                        .auditor
                         .replicas(machine.id)
                         .iter()
                         .map(|(group, status)| format!("{group} {status}"))
@@ -564,7 +561,7 @@ impl Drills {
                 }
                 if newest > rotated.0 {
                     rotated = (newest, now());
-                } else if self.overseer.replicas(machine.id).len() < 2 || now() > rotated.1 + TRAP_PATIENCE {
+                } else if self.auditor.replicas(machine.id).len() < 2 || now() > rotated.1 + TRAP_PATIENCE {
                     // It holds no partition that is written to. Each start begins a segment.
                     self.kill(machine);
                     self.cluster.restart(machine);
@@ -597,13 +594,13 @@ impl Drills {
 
     /// Waits until all replicas are in service and current. No files may have piled up.
     async fn settle(&self) -> Result<(), Failure> {
-        self.overseer.failure().map_or(Ok(()), Err)?;
-        self.cluster.mend();
+        self.auditor.failure().map_or(Ok(()), Err)?;
+        self.cluster.reconnect();
         self.until(|| {
-            self.overseer
+            self.auditor
                 .unsettled()
-                .or_else(|| self.overseer.unrepaired())
-                .map(|group| format!("{group} has not recovered:{}", self.overseer.describe(group)))
+                .or_else(|| self.auditor.unrepaired())
+                .map(|group| format!("{group} has not recovered:{}", self.auditor.describe(group)))
         })
         .await?;
         verdict::serves(&self.client).await?;

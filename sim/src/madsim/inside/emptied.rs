@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use kotoba_db_cluster::client::Client;
 use madsim::time::{TimeHandle, sleep};
 
-use super::{cluster::Cluster, dice::Dice, disk::End, overseer::Overseer, verdict};
+use super::{auditor::Auditor, cluster::Cluster, disk::End, random::SharedChooser, verdict};
 use crate::{
     check::{Check, Violation},
     choice::Topic,
@@ -19,21 +19,21 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Does so in one run of three.
 pub(super) async fn play(
     cluster: Arc<Cluster>,
-    overseer: Overseer,
-    dice: Dice,
+    auditor: Auditor,
+    random: SharedChooser,
     client: Client,
 ) -> Result<(), Failure> {
-    let drawn = dice.below(Topic::Members, 1, 3 * cluster.nodes().len() as u64);
-    let machine = cluster.nodes().get(drawn as usize).filter(|machine| overseer.gets_by_without(machine.id));
+    let drawn = random.below(Topic::Members, 1, 3 * cluster.nodes().len() as u64);
+    let machine = cluster.nodes().get(drawn as usize).filter(|machine| auditor.gets_by_without(machine.id));
     let Some(machine) = machine else { return Ok(()) };
     cluster.note("nodes-emptied-without-peers", &machine.name());
     cluster.kill(machine, End::Killed);
     cluster.wipe(machine);
     machine.forget_peers();
-    sleep(Duration::from_millis(dice.below(Topic::Members, 1, 4000))).await;
+    sleep(Duration::from_millis(random.below(Topic::Members, 1, 4000))).await;
     cluster.restart(machine);
     let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
-    while !overseer.gets_by_without(machine.id) || overseer.misses_something() {
+    while !auditor.gets_by_without(machine.id) || auditor.misses_something() {
         if TimeHandle::current().elapsed() > end {
             return Err(Violation::new(
                 Check::Liveness,

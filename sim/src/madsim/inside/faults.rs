@@ -10,12 +10,12 @@ use madsim::{
 };
 
 use super::{
+    auditor::Auditor,
     clock::Clocks,
     cluster::{Cluster, Machine},
-    dice::Dice,
     disk::{Disks, End, Full},
     operator::Operator,
-    overseer::Overseer,
+    random::SharedChooser,
     wire::Wires,
 };
 use crate::{
@@ -42,8 +42,8 @@ const FAULTED_LIFE: TrueTime = 4_000_000_000;
 /// Injects faults. The cluster heals any that remain at the end.
 pub(super) struct Chaos {
     pub(super) cluster: Arc<Cluster>,
-    pub(super) overseer: Overseer,
-    pub(super) dice: Dice,
+    pub(super) auditor: Auditor,
+    pub(super) random: SharedChooser,
     pub(super) profile: Profile,
     pub(super) operator: Operator,
     /// The machines of clients.
@@ -54,7 +54,7 @@ impl Chaos {
     /// Lets the clocks drift.
     pub(super) fn begin(&self) {
         for machine in self.cluster.nodes() {
-            let drift = self.dice.with(|choices| faults::drift(choices, number(machine), &self.profile));
+            let drift = self.random.with(|choices| faults::drift(choices, number(machine), &self.profile));
             simulator::<Clocks>().drift(machine.id, drift);
         }
     }
@@ -62,7 +62,7 @@ impl Chaos {
     /// Draws the next fault, and causes it.
     pub(super) fn strike_next(&self) {
         let sight = self.sight();
-        if let (_, Some(fault)) = self.dice.with(|choices| faults::next(choices, &self.profile, &sight)) {
+        if let (_, Some(fault)) = self.random.with(|choices| faults::next(choices, &self.profile, &sight)) {
             self.strike(self.shorten(fault));
         }
     }
@@ -93,13 +93,13 @@ impl Chaos {
     }
 
     fn downtime(&self, machine: &Machine) -> TrueTime {
-        self.scale(self.dice.with(|choices| faults::downtime(choices, number(machine))))
+        self.scale(self.random.with(|choices| faults::downtime(choices, number(machine))))
     }
 
     fn sight(&self) -> Sight {
         let nodes = self.cluster.nodes();
         let place = |leader| nodes.iter().position(|node| node.id == leader && self.cluster.is_up(node));
-        let leaders = self.overseer.leaders();
+        let leaders = self.auditor.leaders();
         Sight {
             hosts: nodes.len(),
             leaders: leaders.into_iter().map(|(group, leader)| (group, leader.and_then(place))).collect(),
@@ -142,19 +142,19 @@ impl Chaos {
 
     /// Makes an operator change a node's role.
     fn reassign(&self) {
-        if self.overseer.misses_something() {
+        if self.auditor.misses_something() {
             return;
         }
         let nodes = self.cluster.nodes();
-        let drawn = self.dice.below(Topic::Members, 0, nodes.len() as u64);
+        let drawn = self.random.below(Topic::Members, 0, nodes.len() as u64);
         let machine = &nodes[usize::try_from(drawn).expect("few nodes")];
-        let role = match self.dice.below(Topic::Members, 0, 4) {
+        let role = match self.random.below(Topic::Members, 0, 4) {
             0 | 1 => v1::MemberRole::Voter,
             2 => v1::MemberRole::Drained,
             _ => v1::MemberRole::Learner,
         };
         self.cluster.note(ROLES, &format!("{} is to {role:?}", machine.name()));
-        let copies_min = if self.dice.below(Topic::Members, 0, 2) == 0 { 3 } else { 1 };
+        let copies_min = if self.random.below(Topic::Members, 0, 2) == 0 { 3 } else { 1 };
         self.operator.assign(machine, role, copies_min);
     }
 
@@ -170,7 +170,7 @@ impl Chaos {
     ) {
         let (cluster, machine) = (Arc::clone(&self.cluster), machine.clone());
         madsim::task::spawn(async move {
-            cluster.outlast(Duration::from_nanos(nanos)).await;
+            cluster.await_fault_end(Duration::from_nanos(nanos)).await;
             act(&cluster, &machine);
         });
     }
@@ -179,8 +179,8 @@ impl Chaos {
         if !self.cluster.is_up(machine) {
             return;
         }
-        if self.dice.below(Topic::Crash, number(machine), 3) == 2 {
-            let operations = self.dice.below(Topic::Crash, number(machine), OPERATIONS);
+        if self.random.below(Topic::Crash, number(machine), 3) == 2 {
+            let operations = self.random.below(Topic::Crash, number(machine), OPERATIONS);
             self.note(Situation::CrashedWriting, &format!("n{} in {operations}", machine.number));
             return simulator::<Disks>().crash_in(machine.id, operations);
         }
@@ -192,7 +192,7 @@ impl Chaos {
     }
 
     fn end(&self, machine: &Machine) -> End {
-        match self.dice.below(Topic::Crash, number(machine), 2) {
+        match self.random.below(Topic::Crash, number(machine), 2) {
             0 => End::PowerLost,
             _ => End::Killed,
         }
@@ -200,7 +200,7 @@ impl Chaos {
 
     /// A node is started again within a few seconds, if it runs then.
     fn restart_later(&self, machine: &Machine) {
-        let (time, end) = (self.dice.below(Topic::Down, number(machine), FAULTED_LIFE), self.end(machine));
+        let (time, end) = (self.random.below(Topic::Down, number(machine), FAULTED_LIFE), self.end(machine));
         self.after(self.scale(time), machine, move |cluster, machine| {
             // A paused node is restarted too.
             cluster.resume(machine);
@@ -226,8 +226,8 @@ impl Chaos {
         if self.cluster.count_of(ROLES) > 0 {
             return false;
         }
-        let may = self.cluster.is_up(machine) && self.overseer.gets_by_without(machine.id);
-        if may && self.overseer.misses_something() {
+        let may = self.cluster.is_up(machine) && self.auditor.gets_by_without(machine.id);
+        if may && self.auditor.misses_something() {
             self.note(Situation::HarmedTogether, &format!("n{}", machine.number));
         }
         may
@@ -245,7 +245,7 @@ impl Chaos {
 
     /// Damages a disk. The node may detect that at its next start, and the supervisor then replaces the disk.
     fn damage(&self, machine: &Machine) {
-        let pick = |below| self.dice.below(Topic::Disk, number(machine), below);
+        let pick = |below| self.random.below(Topic::Disk, number(machine), below);
         if self.may_harm(machine) && self.cluster.damage(machine, pick) {
             self.restart_later(machine);
         }
@@ -260,7 +260,7 @@ impl Chaos {
 
     /// Fills a disk. A full log waits for space, but a full store needs a restart.
     fn fill(&self, machine: &Machine, length: TrueTime) {
-        let full = match self.dice.below(Topic::Disk, number(machine), 2) {
+        let full = match self.random.below(Topic::Disk, number(machine), 2) {
             0 => Full::Log,
             _ => Full::Everything,
         };
@@ -325,8 +325,8 @@ impl Chaos {
         simulator::<Wires>().cut(from, to);
         let cluster = Arc::clone(&self.cluster);
         madsim::task::spawn(async move {
-            cluster.outlast(Duration::from_nanos(length)).await;
-            simulator::<Wires>().mend(from, to);
+            cluster.await_fault_end(Duration::from_nanos(length)).await;
+            simulator::<Wires>().reconnect(from, to);
         });
     }
 
@@ -337,7 +337,7 @@ impl Chaos {
             Links::Cut(pattern) => {
                 self.note(Situation::Partitioned, &format!("{pattern:?}"));
                 let longest = nanos(6 * self.profile.election);
-                self.cut(pattern, self.dice.below(Topic::Link, 0, longest));
+                self.cut(pattern, self.random.below(Topic::Link, 0, longest));
             }
             Links::Clog(from, to, length) => {
                 self.note(Situation::Clogged, &format!("n{} to n{}", nodes[from].number, nodes[to].number));
@@ -347,7 +347,7 @@ impl Chaos {
                 let text = format!("n{} to n{}", nodes[from].number, nodes[to].number);
                 self.note(Situation::Flapping, &text);
                 let link = (nodes[from].id, nodes[to].id);
-                madsim::task::spawn(flap(Arc::clone(&self.cluster), self.dice.clone(), link, length));
+                madsim::task::spawn(flap(Arc::clone(&self.cluster), self.random.clone(), link, length));
             }
         }
     }
@@ -372,22 +372,22 @@ fn number(machine: &Machine) -> u32 {
     u32::from(machine.number) - 1
 }
 
-async fn flap(cluster: Arc<Cluster>, dice: Dice, (from, to): (NodeId, NodeId), length: TrueTime) {
+async fn flap(cluster: Arc<Cluster>, random: SharedChooser, (from, to): (NodeId, NodeId), length: TrueTime) {
     let wires = simulator::<Wires>();
     let flapping = async {
         loop {
             if wires.is_cut(from, to) {
-                wires.mend(from, to);
+                wires.reconnect(from, to);
             } else {
                 wires.cut(from, to);
             }
-            sleep(Duration::from_nanos(dice.with(faults::flap))).await;
+            sleep(Duration::from_nanos(random.with(faults::flap))).await;
         }
     };
     tokio::select! {
         biased;
-        () = cluster.outlast(Duration::from_nanos(length)) => {}
+        () = cluster.await_fault_end(Duration::from_nanos(length)) => {}
         () = flapping => {}
     }
-    wires.mend(from, to);
+    wires.reconnect(from, to);
 }

@@ -22,8 +22,8 @@ use madsim::{
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    clock::Clocks, dice::Dice, disk::Disks, false_alarms::FalseAlarms, overseer::Overseer,
-    profile::Conditions, stream::Stream, wire::Wires, work_limit,
+    auditor::Auditor, clock::Clocks, disk::Disks, false_alarms::FalseAlarms, profile::Conditions,
+    random::SharedChooser, stream::Stream, wire::Wires, work_limit,
 };
 use crate::choice::Topic;
 
@@ -60,9 +60,9 @@ impl Ears {
 /// The runtime of all nodes in the run.
 pub(super) struct World {
     pub(super) ears: Ears,
-    pub(super) overseer: Overseer,
+    pub(super) auditor: Auditor,
     pub(super) conditions: Conditions,
-    pub(super) dice: Dice,
+    pub(super) random: SharedChooser,
     pub(super) false_alarms: FalseAlarms,
     pub(super) entropy: Stream,
     pub(super) job_times: Stream,
@@ -144,7 +144,7 @@ impl Host for World {
 impl Watcher for World {
     fn watch(&self, moment: &Moment<'_>) {
         work_limit::charge();
-        self.overseer.watch(node(), moment);
+        self.auditor.watch(node(), moment);
         if matters(moment) {
             self.maybe_aim();
         }
@@ -164,8 +164,8 @@ impl World {
         let chance = self.conditions.ask(|profile| profile.process.aimed_crashes);
         let machine = node();
         let number = machine.to_string().parse().unwrap_or_default();
-        if self.dice.with(|choices| choices.chance(Topic::Aim, number, chance)) {
-            let operations = self.dice.below(Topic::Aim, number, AIMED_OPERATIONS);
+        if self.random.with(|choices| choices.chance(Topic::Aim, number, chance)) {
+            let operations = self.random.below(Topic::Aim, number, AIMED_OPERATIONS);
             simulator::<Disks>().crash_in(machine, operations);
         }
     }

@@ -1,5 +1,6 @@
 //! The simulation of the whole program, inside the process that runs one seed.
 
+mod auditor;
 mod availability;
 mod capacity;
 mod certificates;
@@ -7,7 +8,6 @@ mod clients;
 mod clock;
 mod cluster;
 mod databases;
-mod dice;
 mod disk;
 mod drills;
 mod emptied;
@@ -20,8 +20,8 @@ mod load;
 mod main;
 mod object_store;
 mod operator;
-mod overseer;
 mod profile;
+mod random;
 mod regions;
 mod registers;
 mod run;

@@ -49,7 +49,7 @@ impl Operator {
         let restoring = self.machine.spawn(async move {
             let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
             loop {
-                let left = match look(&client, &names).await {
+                let left = match restore_roles(&client, &names).await {
                     Ok(None) => return Ok(()),
                     Ok(Some(left)) => left,
                     Err(error) => error.to_string(),
@@ -66,7 +66,7 @@ impl Operator {
 }
 
 /// Restores the role of each node that lacks it. Returns what is still to be done.
-pub(super) async fn look(client: &Client, names: &[String]) -> Result<Option<String>, ClusterError> {
+pub(super) async fn restore_roles(client: &Client, names: &[String]) -> Result<Option<String>, ClusterError> {
     let members = client.members().await?.members;
     for name in names {
         if !members.iter().any(|member| member.id == *name && member.role() == v1::MemberRole::Voter) {

@@ -188,7 +188,7 @@ pub(super) struct Conditions {
 impl Conditions {
     /// Starts without faults, since a cluster that is still forming has no quorum to spare.
     pub(super) fn new(mut profile: profile::Profile) -> Self {
-        profile.calm_down();
+        profile.disable_faults();
         Self {
             profile: Arc::new(Mutex::new(profile)),
             stalled_appliers: Arc::default(),

@@ -20,7 +20,7 @@ pub(super) const FIRST: &str = "first";
 
 /// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) enum Ask {
+pub(super) enum RegisterOperation {
     /// Write a value.
     Write {
         /// Which register.
@@ -44,7 +44,7 @@ pub(super) enum Told {
     Found(String),
 }
 
-impl Ask {
+impl RegisterOperation {
     /// Which register it is about.
     pub(super) fn register(&self) -> u64 {
         match self {
@@ -64,24 +64,24 @@ impl Default for Register {
 }
 
 impl Model for Register {
-    type Operation = Ask;
+    type Operation = RegisterOperation;
     type Answer = Told;
 
-    fn step(&mut self, ask: &Ask) -> Told {
+    fn step(&mut self, ask: &RegisterOperation) -> Told {
         match ask {
-            Ask::Write { value, .. } => {
+            RegisterOperation::Write { value, .. } => {
                 self.0.clone_from(value);
                 Told::Written
             }
-            Ask::Read { .. } => Told::Found(self.0.clone()),
+            RegisterOperation::Read { .. } => Told::Found(self.0.clone()),
         }
     }
 
-    fn is_read(ask: &Ask) -> bool {
-        matches!(ask, Ask::Read { .. })
+    fn is_read(ask: &RegisterOperation) -> bool {
+        matches!(ask, RegisterOperation::Read { .. })
     }
 
-    fn key(ask: &Ask) -> u64 {
+    fn key(ask: &RegisterOperation) -> u64 {
         ask.register()
     }
 
@@ -105,7 +105,7 @@ pub(super) struct Version {
 /// A description of the anomaly.
 pub(super) fn check<'h>(
     versions: &[Version],
-    operations: impl IntoIterator<Item = &'h Operation<Ask, Told>>,
+    operations: impl IntoIterator<Item = &'h Operation<RegisterOperation, Told>>,
     refused: &[String],
 ) -> Result<(), String> {
     let mut places = BTreeMap::new();
@@ -119,10 +119,10 @@ pub(super) fn check<'h>(
     }
     let mut spans = Vec::new();
     for operation in operations {
-        let writes = matches!(operation.operation, Ask::Write { .. });
+        let writes = matches!(operation.operation, RegisterOperation::Write { .. });
         let span = |at: usize, until| Span { at, writes, asked: operation.invoked, answered: until };
         match (&operation.operation, &operation.end) {
-            (Ask::Write { value, .. }, End::Answered { at: answered, index, .. }) => {
+            (RegisterOperation::Write { value, .. }, End::Answered { at: answered, index, .. }) => {
                 let Some(&at) = places.get(value.as_str()) else {
                     return Err(format!("{value} was acknowledged and is lost"));
                 };
@@ -133,19 +133,22 @@ pub(super) fn check<'h>(
                 spans.push(span(at, *answered));
             }
             // It may take effect at any time after its invocation.
-            (Ask::Write { value, .. }, End::Unknown) => {
+            (RegisterOperation::Write { value, .. }, End::Unknown) => {
                 spans.extend(places.get(value.as_str()).map(|&at| span(at, TrueTime::MAX)));
             }
-            (Ask::Read { .. }, End::Answered { at: answered, answer: Told::Found(value), .. }) => {
+            (
+                RegisterOperation::Read { .. },
+                End::Answered { at: answered, answer: Told::Found(value), .. },
+            ) => {
                 let Some(&at) = places.get(value.as_str()) else {
                     return Err(format!("client {} read {value}, which was never written", operation.client));
                 };
                 spans.push(span(at, *answered));
             }
-            (Ask::Read { .. }, End::Answered { answer: Told::Written, .. }) => {
+            (RegisterOperation::Read { .. }, End::Answered { answer: Told::Written, .. }) => {
                 return Err(format!("client {} read and was told that it wrote", operation.client));
             }
-            (Ask::Read { .. }, End::Unknown) => {}
+            (RegisterOperation::Read { .. }, End::Unknown) => {}
         }
     }
     in_order(versions, spans)
@@ -164,11 +167,11 @@ struct Span {
 fn in_order(versions: &[Version], spans: Vec<Span>) -> Result<(), String> {
     let mut by_answer = spans.clone();
     by_answer.sort_by_key(|span| span.answered);
-    let mut by_question = spans;
-    by_question.sort_by_key(|span| span.asked);
+    let mut by_start = spans;
+    by_start.sort_by_key(|span| span.asked);
     let mut answered = by_answer.into_iter().peekable();
     let mut newest: Option<Span> = None;
-    for span in by_question {
+    for span in by_start {
         while let Some(before) = answered.next_if(|before| before.answered < span.asked) {
             newest = newest.filter(|newest| newest.at >= before.at).or(Some(before));
         }
@@ -188,30 +191,34 @@ mod tests {
 
     use super::*;
 
-    fn operation(ask: Ask, invoked: TrueTime, end: End<Told>) -> Operation<Ask, Told> {
+    fn operation(
+        ask: RegisterOperation,
+        invoked: TrueTime,
+        end: End<Told>,
+    ) -> Operation<RegisterOperation, Told> {
         Operation { client: 0, serial: 1, group: GroupId(1), operation: ask, invoked, end }
     }
 
     /// A write that was answered, at the place where `a`, `b`, `c` stand in their alphabet.
-    fn write(value: &str, asked: TrueTime, at: TrueTime) -> Operation<Ask, Told> {
+    fn write(value: &str, asked: TrueTime, at: TrueTime) -> Operation<RegisterOperation, Told> {
         let end = End::Answered { at, answer: Told::Written, index: place(value) };
-        operation(Ask::Write { register: 0, value: value.into() }, asked, end)
+        operation(RegisterOperation::Write { register: 0, value: value.into() }, asked, end)
     }
 
-    fn unknown(value: &str, asked: TrueTime) -> Operation<Ask, Told> {
-        operation(Ask::Write { register: 0, value: value.into() }, asked, End::Unknown)
+    fn unknown(value: &str, asked: TrueTime) -> Operation<RegisterOperation, Told> {
+        operation(RegisterOperation::Write { register: 0, value: value.into() }, asked, End::Unknown)
     }
 
-    fn read(value: &str, asked: TrueTime, at: TrueTime) -> Operation<Ask, Told> {
+    fn read(value: &str, asked: TrueTime, at: TrueTime) -> Operation<RegisterOperation, Told> {
         let end = End::Answered { at, answer: Told::Found(value.into()), index: place(value) };
-        operation(Ask::Read { register: 0 }, asked, end)
+        operation(RegisterOperation::Read { register: 0 }, asked, end)
     }
 
     fn place(value: &str) -> Index {
         Index(value.bytes().next().map_or(0, u64::from))
     }
 
-    fn verdict(versions: &[&str], operations: &[Operation<Ask, Told>]) -> bool {
+    fn verdict(versions: &[&str], operations: &[Operation<RegisterOperation, Told>]) -> bool {
         let version = |value: &&str| Version { value: (*value).into(), index: place(value) };
         let versions: Vec<_> = versions.iter().map(version).collect();
         check(&versions, operations, &["never".into()]).is_ok()

@@ -12,17 +12,17 @@ use std::{
 use madsim::{Config, runtime::Runtime, time::TimeHandle};
 
 use super::{
+    auditor::Auditor,
     availability::Trial,
     certificates::Certificates,
     clock::Clocks,
     cluster,
-    dice::Dice,
     disk::Disks,
     false_alarms::FalseAlarms,
     host::{Ears, World},
     load::Load,
-    overseer::Overseer,
     profile::{Conditions, Profile},
+    random::SharedChooser,
     scenario::{OBSERVER, Report, Run, scenario},
     stream::Stream,
     wire::Wires,
@@ -136,15 +136,15 @@ fn simulate(
     let is_long = profile.swarm.rounds == 0 || setup.scale == Scale::Benchmark;
     work_limit::multiply(if is_long { 10 } else { 1 } * nodes.scaling.map_or(1, u64::from));
     let _bounds = kotoba_db_cluster::bounds::shrink(profile.bounds);
-    let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));
+    let (random, conditions) = (SharedChooser::new(choices), Conditions::new(profile.shared.clone()));
     let ears = Ears::default();
-    let overseer = Overseer::default();
+    let auditor = Auditor::default();
     let false_alarms = FalseAlarms::new(seed);
     let world = Arc::new(World {
         ears: ears.clone(),
-        overseer: overseer.clone(),
+        auditor: auditor.clone(),
         conditions: conditions.clone(),
-        dice: dice.clone(),
+        random: random.clone(),
         false_alarms: false_alarms.clone(),
         entropy: Stream::named("entropy"),
         job_times: Stream::named("job times"),
@@ -160,10 +160,10 @@ fn simulate(
     let handle = runtime.handle().clone();
     let elapsed = Arc::new(Mutex::new(Duration::ZERO));
     let scenario = {
-        let (watchers, elapsed) = ((ears.clone(), overseer.clone()), Arc::clone(&elapsed));
+        let (watchers, elapsed) = ((ears.clone(), auditor.clone()), Arc::clone(&elapsed));
         async move {
             let run =
-                Run { profile, conditions, dice, load: Load::new(), false_alarms, certificates, history };
+                Run { profile, conditions, random, load: Load::new(), false_alarms, certificates, history };
             let report = scenario(handle, run, watchers).await;
             *elapsed.lock().unwrap_or_else(PoisonError::into_inner) = TimeHandle::current().elapsed();
             report
@@ -172,12 +172,12 @@ fn simulate(
     // A panic is in the list of panics already.
     let mut report = catch_unwind(AssertUnwindSafe(|| runtime.block_on(scenario))).unwrap_or_default();
     // The first violation is the most informative.
-    report.failure = overseer.failure().or(report.failure);
-    match overseer.replay() {
+    report.failure = auditor.failure().or(report.failure);
+    match auditor.replay() {
         Ok(inputs) => drop(report.situations.insert("inputs-replayed", inputs)),
         Err(failure) => drop(report.failure.get_or_insert(failure)),
     }
-    report.situations.extend(overseer.counts());
+    report.situations.extend(auditor.counts());
     tracing::debug!(target: "kotoba_sim", "work in all, and in the busiest second: {:?}", work_limit::done());
     let (hash, events) = ears.digest();
     let named = |counts: &BTreeMap<&'static str, u64>| {

@@ -14,17 +14,17 @@ use madsim::{
 };
 
 use super::{
+    auditor::Auditor,
     availability,
     capacity::Shortage,
     certificates::Certificates,
-    clients::{self, Book, Clients, Register},
+    clients::{self, ClientHistory, Clients, Register},
     cluster::Cluster,
     databases::{
         access,
         repartitioning::{self, Repartitioning},
         tenants::Tenants,
     },
-    dice::Dice,
     disk::Disks,
     drills::Drills,
     false_alarms::{self, FalseAlarms},
@@ -32,15 +32,15 @@ use super::{
     host::Ears,
     load::Load,
     operator::Operator,
-    overseer::Overseer,
     profile::{Conditions, Profile},
+    random::SharedChooser,
     regions,
-    registers::Ask,
+    registers::RegisterOperation,
     scaling,
     swarm::Feature,
     transactions::Workload,
     upgrade,
-    verdict::{self, Judged},
+    verdict::{self, SearchResult},
     wire::Wires,
 };
 use crate::{
@@ -68,7 +68,7 @@ const UPGRADE_ROUNDS_MAX: u32 = 12;
 pub(super) struct Run {
     pub(super) profile: Profile,
     pub(super) conditions: Conditions,
-    pub(super) dice: Dice,
+    pub(super) random: SharedChooser,
     pub(super) load: Load,
     pub(super) false_alarms: FalseAlarms,
     pub(super) certificates: Certificates,
@@ -85,12 +85,12 @@ pub(super) struct Report {
 }
 
 /// Plays a run: rounds of operations and faults, then everything healed, and the verdict.
-pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, Overseer)) -> Report {
+pub(super) async fn scenario(handle: Handle, run: Run, (ears, auditor): (Ears, Auditor)) -> Report {
     tracing::info!(target: "kotoba_sim", "{:?}", run.profile);
     let is_halted = Arc::new(|node| simulator::<Disks>().has_halted(node));
     simulator::<Wires>().ask(is_halted, run.conditions.clone());
-    let cluster = Cluster::start(&run.profile, handle, (ears, overseer.clone()), &run.certificates);
-    madsim::task::spawn(Arc::clone(&cluster).look_after());
+    let cluster = Cluster::start(&run.profile, handle, (ears, auditor.clone()), &run.certificates);
+    madsim::task::spawn(Arc::clone(&cluster).supervise());
     if run.profile.regions {
         let failure = regions::play(&cluster, &run.certificates).await.err();
         return Report { faults: cluster.faults(), situations: met(&cluster), failure };
@@ -100,21 +100,21 @@ pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, 
         return Report { faults: cluster.faults(), situations: met(&cluster), failure };
     }
     if let Some(trial) = run.profile.trial {
-        let failure = availability::play(trial, &cluster, &overseer, &run).await.err();
+        let failure = availability::play(trial, &cluster, &auditor, &run).await.err();
         return Report { faults: cluster.faults(), situations: met(&cluster), failure };
     }
-    let stage = Stage { cluster: Arc::clone(&cluster), overseer: overseer.clone(), run };
+    let stage = Stage { cluster: Arc::clone(&cluster), auditor: auditor.clone(), run };
     let judged = tokio::select! {
         biased;
         judged = stage.play() => judged,
-        failure = first_violation(&overseer) => Err(failure),
+        failure = first_violation(&auditor) => Err(failure),
     };
     let mut report = Report { faults: cluster.faults(), situations: met(&cluster), failure: None };
     match judged {
         Ok((book, judged)) => {
             let name = match judged {
-                Judged::Explained => "histories-explained",
-                Judged::Undecided => "histories-not-decided",
+                SearchResult::Explained => "histories-explained",
+                SearchResult::Undecided => "histories-not-decided",
             };
             report.situations.insert(name, 1);
             report.situations.insert("session-reads", book.session_reads);
@@ -132,10 +132,10 @@ pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, 
     report
 }
 
-async fn first_violation(overseer: &Overseer) -> Failure {
+async fn first_violation(auditor: &Auditor) -> Failure {
     loop {
         sleep(POLL).await;
-        if let Some(failure) = overseer.failure() {
+        if let Some(failure) = auditor.failure() {
             return failure;
         }
     }
@@ -163,13 +163,13 @@ fn met(cluster: &Cluster) -> BTreeMap<&'static str, u64> {
 /// The environment of a run.
 struct Stage {
     cluster: Arc<Cluster>,
-    overseer: Overseer,
+    auditor: Auditor,
     run: Run,
 }
 
 impl Stage {
-    async fn play(self) -> Result<(Book, Judged), Failure> {
-        let Run { profile, dice, load, certificates, .. } = &self.run;
+    async fn play(self) -> Result<(ClientHistory, SearchResult), Failure> {
+        let Run { profile, random, load, certificates, .. } = &self.run;
         let observer = self.cluster.client_machine(OBSERVER, certificates);
         let (registers, client) = self.open(&observer).await?;
         let is_upgraded = profile.first_level < FeatureLevel::CURRENT;
@@ -181,8 +181,8 @@ impl Stage {
         if profile.databases {
             let emptying = super::emptied::play(
                 Arc::clone(&self.cluster),
-                self.overseer.clone(),
-                dice.clone(),
+                self.auditor.clone(),
+                random.clone(),
                 client.clone(),
             );
             observer.spawn(emptying).await.expect("nobody kills the observer")?;
@@ -191,28 +191,28 @@ impl Stage {
             && super::cluster::has_small_storage(profile)
             && !is_upgraded
         {
-            let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
+            let (cluster, auditor) = (Arc::clone(&self.cluster), self.auditor.clone());
             let conditions = self.run.conditions.clone();
-            let (dice, client, loses_map) =
-                (dice.clone(), client.clone(), profile.swarm.has(Feature::LostPlacementMap));
-            let drills = Drills { cluster, overseer, conditions, dice, client, loses_map };
+            let (random, client, loses_map) =
+                (random.clone(), client.clone(), profile.swarm.has(Feature::LostPlacementMap));
+            let drills = Drills { cluster, auditor, conditions, random, client, loses_map };
             observer.spawn(drills.run()).await.expect("nobody kills the observer")?;
         }
-        let clients = Clients::start(&self.cluster, profile, &registers, certificates, (dice, load));
+        let clients = Clients::start(&self.cluster, profile, &registers, certificates, (random, load));
         let mut workload = match profile.transactions {
-            true => Some(Workload::start(&self.cluster, &self.overseer, &self.run).await?),
+            true => Some(Workload::start(&self.cluster, &self.auditor, &self.run).await?),
             false => None,
         };
         let operator = Operator { machine: observer.clone(), client: client.clone() };
         let shortage = match profile.swarm.has(Feature::FiniteDisks) {
-            true => Some(Shortage::begin(&self.cluster, &operator, dice).await?),
+            true => Some(Shortage::begin(&self.cluster, &operator, random).await?),
             false => None,
         };
         self.run.conditions.ask(|now| now.clone_from(&profile.shared));
         let chaos = Chaos {
             cluster: Arc::clone(&self.cluster),
-            overseer: self.overseer.clone(),
-            dice: dice.clone(),
+            auditor: self.auditor.clone(),
+            random: random.clone(),
             profile: profile.shared.clone(),
             operator: operator.clone(),
             clients: clients
@@ -226,7 +226,7 @@ impl Stage {
             observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
         }
         let tenants = tenants.map(Tenants::start);
-        let admin = repartitions.then(|| Repartitioning::start(&self.cluster, &self.overseer, &self.run));
+        let admin = repartitions.then(|| Repartitioning::start(&self.cluster, &self.auditor, &self.run));
         self.run_rounds(&chaos, workload.as_ref(), shortage.as_ref()).await;
         if let Some(admin) = &admin {
             admin.stop().await;
@@ -248,15 +248,15 @@ impl Stage {
             workload.stop().await;
         }
         if let Some(tenants) = tenants {
-            tenants.finish(&self.overseer).await?;
+            tenants.finish(&self.auditor).await?;
         }
         if let Some(admin) = admin {
             admin.finish().await?;
         }
         self.export(&book);
-        let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
+        let (cluster, auditor) = (Arc::clone(&self.cluster), self.auditor.clone());
         cluster.tell("verdict", "");
-        let (disks_lost, profile, dice) = (self.cluster.has_lost_disks(), profile.clone(), dice.clone());
+        let (disks_lost, profile, random) = (self.cluster.has_lost_disks(), profile.clone(), random.clone());
         let judging = observer.spawn(async move {
             let client =
                 if repartitions { repartitioning::connect(&cluster, &profile).await } else { client };
@@ -265,12 +265,12 @@ impl Stage {
             }
             verdict::delivers(&client).await?;
             if let Some(workload) = workload {
-                cluster.count(workload.check(&cluster, &overseer, &client).await?);
+                cluster.count(workload.check(&cluster, &auditor, &client).await?);
             }
             verdict::converges(&client).await?;
             let judged = verdict::explains(&client, &registers, &book, disks_lost).await?;
             if profile.databases && !repartitions {
-                access::check(&cluster, &profile, &dice).await?;
+                access::check(&cluster, &profile, &random).await?;
             }
             Ok((book, judged))
         });
@@ -313,14 +313,14 @@ impl Stage {
             if workload.is_some() {
                 for _ in 0..std::mem::replace(&mut rounds, 1) - 1 {
                     self.run_round(chaos, workload).await;
-                    cluster.mend();
+                    cluster.reconnect();
                 }
             }
-            upgrade::begin(cluster, &self.run.dice, 3 * profile.shared.election);
+            upgrade::begin(cluster, &self.run.random, 3 * profile.shared.election);
             // The level rises only when all nodes meet, so these faults are short.
             for _ in (0..UPGRADE_ROUNDS_MAX).take_while(|_| !upgrade::has_risen(cluster)) {
                 self.run_round(chaos, workload).await;
-                cluster.mend();
+                cluster.reconnect();
                 for _ in 0..10 {
                     self.run.load.sustain();
                     sleep(POLL).await;
@@ -337,21 +337,21 @@ impl Stage {
         if let Some(workload) = workload {
             workload.end_faults().await;
         }
-        self.run.conditions.ask(profile::Profile::calm_down);
+        self.run.conditions.ask(profile::Profile::disable_faults);
         cluster.end_faults().await;
         cluster.count([("measurements-falsified", false_alarms.end())].into());
     }
 
     async fn run_round(&self, chaos: &Chaos, workload: Option<&Workload>) {
-        let Run { profile, dice, load, .. } = &self.run;
-        let up_to = |longest| Duration::from_nanos(dice.below(Topic::FaultTime, 1, nanos(longest)));
+        let Run { profile, random, load, .. } = &self.run;
+        let up_to = |longest| Duration::from_nanos(random.below(Topic::FaultTime, 1, nanos(longest)));
         self.cluster.tell("round", "");
         let is_quiet = match workload {
             Some(workload) => workload.read_quiet_graph().await,
             None => false,
         };
         // The fault then meets fenced or hibernating groups, and the operations meet their new leaders.
-        if dice.below(Topic::FaultTime, 1, if is_quiet { 2 } else { 12 }) == 1 {
+        if random.below(Topic::FaultTime, 1, if is_quiet { 2 } else { 12 }) == 1 {
             chaos.strike_next();
             sleep(up_to(4 * profile.shared.election)).await;
         }
@@ -359,13 +359,13 @@ impl Stage {
         load.add(profile.swarm.operations_per_round);
         sleep(up_to(STRIKE_WITHIN)).await;
         if is_aimed {
-            dice.with(Chooser::next_turn_of_faults);
+            random.with(Chooser::next_turn_of_faults);
         } else {
             chaos.strike_next();
         }
         load.drain(10 * profile.shared.election).await;
         // Without a pause, the next fault may come before this one has had an effect.
-        if dice.below(Topic::FaultTime, 1, 4) == 1 {
+        if random.below(Topic::FaultTime, 1, 4) == 1 {
             sleep(up_to(3 * profile.shared.election)).await;
         }
     }
@@ -374,8 +374,8 @@ impl Stage {
     async fn run_core(&self, clients: &Clients, workload: Option<&Workload>) -> Result<(), Failure> {
         let cluster = &self.cluster;
         let sound = cluster.nodes().iter().filter(|node| !cluster.is_damaged(node)).map(|node| node.id);
-        let enough = |core: &[NodeId]| self.overseer.have_quorum(core);
-        let drawn = self.run.dice.with(|choices| atlas::draw_core(choices, sound.collect(), enough));
+        let enough = |core: &[NodeId]| self.auditor.have_quorum(core);
+        let drawn = self.run.random.with(|choices| atlas::draw_core(choices, sound.collect(), enough));
         let Some(core) = drawn else {
             // Only data loss can destroy a quorum, and the atlas limits that to a minority.
             let what = "no set of sound nodes holds a quorum of every group";
@@ -385,20 +385,20 @@ impl Stage {
         let numbers: Vec<_> = inside.map(|node| node.number).collect();
         cluster.tell("core", &format!("{numbers:?}"));
         cluster.leave_only(&core);
-        cluster.mend();
-        clients.insist();
+        cluster.reconnect();
+        clients.saturate();
         workload.into_iter().for_each(Workload::insist);
         let commits = || workload.map_or(Ok(()), Workload::is_served);
         let end = TimeHandle::current().elapsed() + liveness::WAIT_TIMEOUT;
         while clients.liveness().first_idle(clients.groups()).is_some() || commits().is_err() {
-            if !self.overseer.have_quorum(&core) {
+            if !self.auditor.have_quorum(&core) {
                 // A membership change that was in progress when the core was drawn now needs a node outside it.
                 cluster.note("cores-outgrown", &format!("{numbers:?}"));
                 return Ok(());
             }
             if TimeHandle::current().elapsed() >= end {
                 let core = format!("nodes {numbers:?}");
-                let replicas = |idle| self.overseer.describe(idle);
+                let replicas = |idle| self.auditor.describe(idle);
                 clients.liveness().check(clients.groups(), &core, replicas)?;
                 return Ok(commits()?);
             }
@@ -432,10 +432,11 @@ impl Stage {
     }
 
     /// Writes the client history, if it was requested.
-    fn export(&self, book: &Book) {
+    fn export(&self, book: &ClientHistory) {
         let Some(path) = &self.run.history else { return };
-        let written = File::create(path)
-            .and_then(|file| book.history.write_json_lines(Ask::register, &mut BufWriter::new(file)));
+        let written = File::create(path).and_then(|file| {
+            book.history.write_json_lines(RegisterOperation::register, &mut BufWriter::new(file))
+        });
         if let Err(error) = written {
             tracing::error!(target: "kotoba_sim", "{} cannot be written: {error}", path.display());
         }

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use kotoba_db_cluster::{FeatureLevel, client::Client};
 use madsim::time::{TimeHandle, sleep};
 
-use super::{cluster::Cluster, dice::Dice, disk::End};
+use super::{cluster::Cluster, disk::End, random::SharedChooser};
 use crate::{
     check::{Check, Verdict, Violation},
     choice::Topic,
@@ -18,12 +18,12 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
 /// Upgrades every node at some time within `period`.
-pub(super) fn begin(cluster: &Arc<Cluster>, dice: &Dice, period: Duration) {
+pub(super) fn begin(cluster: &Arc<Cluster>, random: &SharedChooser, period: Duration) {
     for machine in cluster.nodes() {
-        let wait = Duration::from_nanos(dice.below(Topic::Members, machine.number.into(), nanos(period)));
+        let wait = Duration::from_nanos(random.below(Topic::Members, machine.number.into(), nanos(period)));
         let (cluster, machine) = (Arc::clone(cluster), machine.clone());
         madsim::task::spawn(async move {
-            cluster.outlast(wait).await;
+            cluster.await_fault_end(wait).await;
             cluster.upgrade(&machine);
             // A node that is down is restarted by the fault that killed it.
             cluster.resume(&machine);

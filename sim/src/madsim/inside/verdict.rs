@@ -11,8 +11,8 @@ use kotoba_db_cluster::{
 use madsim::time::{TimeHandle, sleep};
 
 use super::{
-    clients::{Book, Fate, Register, value_of},
-    registers::{self, Ask, Version},
+    clients::{ClientHistory, Fate, Register, value_of},
+    registers::{self, RegisterOperation, Version},
 };
 use crate::{
     check::{
@@ -160,9 +160,9 @@ pub(super) async fn delivers(client: &Client) -> Result<(), Failure> {
 pub(super) async fn explains(
     client: &Client,
     registers: &[Register],
-    book: &Book,
+    book: &ClientHistory,
     disks_lost: bool,
-) -> Result<Judged, Failure> {
+) -> Result<SearchResult, Failure> {
     if let Some(violation) = &book.violation {
         return Err(violation.clone().into());
     }
@@ -204,7 +204,7 @@ pub(super) async fn explains(
 
 /// The result of the linearizability search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Judged {
+pub(super) enum SearchResult {
     /// The history is linearizable.
     Explained,
     /// The search ran out of steps.
@@ -212,16 +212,16 @@ pub(super) enum Judged {
 }
 
 /// Runs the black-box checks. `effects` has the log index of each value, which speeds up the search.
-fn judge(book: &Book, effects: &BTreeMap<String, Index>) -> Result<Judged, Failure> {
+fn judge(book: &ClientHistory, effects: &BTreeMap<String, Index>) -> Result<SearchResult, Failure> {
     sessions::check::<registers::Register>(&book.sessions)
         .map_err(|anomaly| failure(Check::SessionGuarantees, anomaly.to_string()))?;
     let effect = |at: usize| match &book.history.operations[at].operation {
-        Ask::Write { value, .. } => effects.get(value).copied(),
-        Ask::Read { .. } => None,
+        RegisterOperation::Write { value, .. } => effects.get(value).copied(),
+        RegisterOperation::Read { .. } => None,
     };
     match linearizability::check_guided::<registers::Register>(&book.history, STEPS, &effect) {
-        Judgement::Linearizable => Ok(Judged::Explained),
-        Judgement::Unknown { .. } => Ok(Judged::Undecided),
+        Judgement::Linearizable => Ok(SearchResult::Explained),
+        Judgement::Unknown { .. } => Ok(SearchResult::Undecided),
         Judgement::NotLinearizable(witness) => Err(failure(Check::Linearizability, witness.to_string())),
     }
 }

@@ -182,7 +182,7 @@ impl Wires {
     }
 
     /// Lets everything through again.
-    pub(super) fn mend(&self, from: NodeId, to: NodeId) {
+    pub(super) fn reconnect(&self, from: NodeId, to: NodeId) {
         self.state().cut.remove(&(from, to));
         self.stir();
     }

@@ -77,7 +77,7 @@ impl Graph {
     }
 
     /// The complete result of a read, in the order of the store.
-    pub(super) fn read(&self, partition: usize, question: &ReadOp) -> (Vec<Found>, Names) {
+    pub(super) fn read(&self, partition: usize, read_op: &ReadOp) -> (Vec<Found>, Names) {
         let here = || self.entities.values().filter(|entity| entity.partition == partition);
         let living = || here().filter_map(|entity| Some((entity, self.content(entity.identity)?)));
         let edges = |types: &[String], near: fn(&EdgeEnds) -> Cid| {
@@ -89,7 +89,7 @@ impl Graph {
         };
         let (mut found, mut names) = (Vec::new(), Names::default());
         let mut add = |of, entity| found.push(self.found(of, entity));
-        match question {
+        match read_op {
             ReadOp::Nodes(named) | ReadOp::Edges(named) => {
                 for (of, identity) in (0..).zip(named) {
                     here()
@@ -110,7 +110,7 @@ impl Graph {
             ReadOp::Out(Ends { nodes, labels }) | ReadOp::In(Ends { nodes, labels }) => {
                 let edges = edges(
                     labels,
-                    if let ReadOp::Out(_) = question { |ends| ends.source } else { |ends| ends.target },
+                    if let ReadOp::Out(_) = read_op { |ends| ends.source } else { |ends| ends.target },
                 );
                 for (of, node) in (0..).zip(nodes) {
                     edges.iter().filter(|(near, _)| near == node).for_each(|&(_, edge)| add(of, edge));

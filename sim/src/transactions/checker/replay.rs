@@ -101,8 +101,8 @@ fn serial_order(history: &History) -> Vec<(Position, Step<'_>)> {
 
 /// With `properties`, the other properties of an entity may differ, and so its version.
 fn compare(graph: &Graph, read: &Read, properties: Option<&[Name]>, reader: Arguments<'_>) -> Verdict {
-    let Read { partition, question, .. } = read;
-    let (found, names) = graph.read(*partition, question);
+    let Read { partition, read_op, .. } = read;
+    let (found, names) = graph.read(*partition, read_op);
     let is_compared =
         |found: &&Found| !(found.deleted && graph.may_be_absent(Cid::from_digest(found.identity)));
     let [serial, actual] = [&found, &read.found].map(|found| {
@@ -124,7 +124,7 @@ fn compare(graph: &Graph, read: &Read, properties: Option<&[Name]>, reader: Argu
     ensure!(
         same_entities,
         Serializability,
-        "{reader} read [{}] in partition {partition}, and serial execution gives [{}], for {question:?}",
+        "{reader} read [{}] in partition {partition}, and serial execution gives [{}], for {read_op:?}",
         describe(&read.found),
         describe(&found)
     );

@@ -30,9 +30,9 @@ fn creation(key: u8) -> Mutation {
 
 /// A scan that returned these nodes.
 fn scan(keys: &[u8]) -> Read {
-    let (mut graph, question) = (Graph::new(false), ReadOp::NodesLike(vec![Filter::default()]));
+    let (mut graph, read_op) = (Graph::new(false), ReadOp::NodesLike(vec![Filter::default()]));
     keys.iter().for_each(|key| graph.mutate(0, &creation(*key)));
-    Read { found: graph.read(0, &question).0, is_complete: true, ..Read::new(0, question) }
+    Read { found: graph.read(0, &read_op).0, is_complete: true, ..Read::new(0, read_op) }
 }
 
 /// Two overlapping transactions, at timestamps 1 to 2 and 3 to 4. Each scans all nodes and creates one.

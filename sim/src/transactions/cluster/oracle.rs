@@ -64,7 +64,7 @@ impl OracleGroup {
     /// Asks the leader, or its predecessor if the route is stale.
     pub(crate) fn ask(&mut self, waiter: Waiter, is_route_stale: bool) {
         let deposed = self.deposed.last_mut().filter(|_| is_route_stale);
-        deposed.map_or(&mut self.leader, |deposed| &mut deposed.oracle).ask(waiter);
+        deposed.map_or(&mut self.leader, |deposed| &mut deposed.oracle).enqueue(waiter);
     }
 
     /// Applies an entry unless the leader lags, and begins or ends a heartbeat round.
@@ -110,7 +110,7 @@ impl OracleGroup {
             }
         }
         for deposed in self.deposed.extract_if(.., |deposed| now >= deposed.steps_down_at) {
-            deposed.oracle.into_waiting().for_each(|waiter| self.leader.ask(waiter));
+            deposed.oracle.into_waiting().for_each(|waiter| self.leader.enqueue(waiter));
         }
     }
 

@@ -7,7 +7,7 @@ use kotoba_db_cluster::{
     graph::{
         self, Effect, GraphMachine,
         cache::{CachedTable, CachingStore},
-        mvcc::{Quota, ReadOp, ReadRequest, ReadResponse, Until, look},
+        mvcc::{Quota, ReadOp, ReadRequest, ReadResponse, Until, read_snapshot},
         single::Report,
         snapshot,
         transaction::{Answer, ReadScope, transaction_leftovers},
@@ -95,8 +95,11 @@ impl Replica {
     pub(crate) fn verify(&self, request: &ReadRequest, page: &ReadResponse) -> Verdict {
         let until =
             request.until.clone().unwrap_or_else(|| page.resume.clone().map_or(Until::End, Until::Place));
-        let plain =
-            intact(look(&self.durable, self.group, &ReadRequest { until: Some(until), ..request.clone() }));
+        let plain = intact(read_snapshot(
+            &self.durable,
+            self.group,
+            &ReadRequest { until: Some(until), ..request.clone() },
+        ));
         ensure!(
             plain.met == page.met && plain.digest() == page.digest(),
             Invariant,
@@ -114,11 +117,13 @@ impl Replica {
             // Any edge with a name may stand for it.
             let result = |page: Result<ReadResponse, StoreError>| {
                 let mut page = unless_expired(page)?;
-                page.found.retain(|_| !matches!(request.question, ReadOp::Names { .. }));
+                page.found.retain(|_| !matches!(request.read_op, ReadOp::Names { .. }));
                 Some(page)
             };
-            let (page, left) =
-                (result(look(&store, group, &request)), intact(transaction_leftovers(&store, group)));
+            let (page, left) = (
+                result(read_snapshot(&store, group, &request)),
+                intact(transaction_leftovers(&store, group)),
+            );
             assert_eq!(
                 result(serve(&store, group, &request, Quota::UNLIMITED)),
                 page,
@@ -144,10 +149,10 @@ fn serve(
     request: &ReadRequest,
     quota: Quota<'_>,
 ) -> Result<ReadResponse, StoreError> {
-    if store.finds_nothing(group, &request.question, request.timestamp) {
+    if store.finds_nothing(group, &request.read_op, request.timestamp) {
         return Ok(ReadResponse::default());
     }
-    store.look(group, &request.borrowed(), quota)
+    store.read_snapshot(group, &request.borrowed(), quota)
 }
 
 fn unless_expired(page: Result<ReadResponse, StoreError>) -> Option<ReadResponse> {

@@ -88,9 +88,9 @@ async fn feed(sim: &Sim, snapshot: &mut Snapshot) -> Option<GraphCopy> {
             return Some(sim.with(|world| world.feed.sink.clone()));
         }
         for next in requests {
-            let Request { partition, question, after, limit } = next.clone();
+            let Request { partition, read_op, after, limit } = next.clone();
             let limit = limit.min(snapshot.page_limit());
-            let read = ReadRequest { after, limit, ..request((*question).clone(), timestamp) };
+            let read = ReadRequest { after, limit, ..request((*read_op).clone(), timestamp) };
             let response = snapshot.page(partition_of(partition), &read).await;
             let goes_on = sim.with(|world| {
                 let is_own = world.feed.target() == timestamp;
@@ -107,9 +107,9 @@ async fn feed(sim: &Sim, snapshot: &mut Snapshot) -> Option<GraphCopy> {
 
 async fn read_all(snapshot: &mut Snapshot, partitions: usize) -> GraphCopy {
     let mut copy = GraphCopy::default();
-    for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
+    for read_op in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
         for partition in 0..partitions {
-            let mut read = request(question.clone(), snapshot.timestamp());
+            let mut read = request(read_op.clone(), snapshot.timestamp());
             loop {
                 let page = snapshot.page(partition, &read).await;
                 for found in &page.found {

@@ -30,11 +30,11 @@ use crate::{
 };
 
 /// A request for the first page, without a limit.
-pub(crate) fn request(question: ReadOp, timestamp: Timestamp) -> ReadRequest {
+pub(crate) fn request(read_op: ReadOp, timestamp: Timestamp) -> ReadRequest {
     ReadRequest {
         timestamp,
         admitted: Index::ZERO,
-        question,
+        read_op,
         after: None,
         until: None,
         limit: u32::MAX,
@@ -43,8 +43,8 @@ pub(crate) fn request(question: ReadOp, timestamp: Timestamp) -> ReadRequest {
 }
 
 pub(crate) fn partition_read(partition: usize, request: &ReadRequest) -> PartitionRead {
-    let ReadRequest { question, after, until, limit, .. } = request.clone();
-    PartitionRead { after, until, limit, ..PartitionRead::new(PartitionId(partition as u32), question) }
+    let ReadRequest { read_op, after, until, limit, .. } = request.clone();
+    PartitionRead { after, until, limit, ..PartitionRead::new(PartitionId(partition as u32), read_op) }
 }
 
 /// Reads all partitions at one timestamp.
@@ -87,9 +87,9 @@ impl Snapshot {
     }
 
     /// Reads all pages of one partition.
-    pub(crate) async fn read_to_end(&mut self, partition: usize, question: ReadOp) -> Read {
-        let mut read = Read::new(partition, question.clone());
-        let mut request = ReadRequest { limit: self.page_limit(), ..request(question, self.timestamp()) };
+    pub(crate) async fn read_to_end(&mut self, partition: usize, read_op: ReadOp) -> Read {
+        let mut read = Read::new(partition, read_op.clone());
+        let mut request = ReadRequest { limit: self.page_limit(), ..request(read_op, self.timestamp()) };
         while !read.is_complete {
             let page = self.page(partition, &request).await;
             request.after.clone_from(&page.resume);
@@ -152,16 +152,16 @@ impl Network<'_> {
             (Index::ZERO, None) => Index(admission::admit_confirmed(sim, partition, timestamp).await as u64),
             _ => admitted,
         };
-        let PartitionRead { question, after, until, limit, .. } = ask;
+        let PartitionRead { read_op, after, until, limit, .. } = ask;
         let request =
-            ReadRequest { timestamp, admitted, question: (*question).clone(), after, until, limit, ignored };
+            ReadRequest { timestamp, admitted, read_op: (*read_op).clone(), after, until, limit, ignored };
         let page = sim.with(|world| read_replica(world, partition, &request, options.wants_blocks));
         let mut page =
             page.ok_or_else(|| ClusterError::new(ErrorCode::Expired, "the snapshot is below the horizon"))?;
         // The changes seem to have been scanned before the intent was resolved.
         if mutant!(ValidationUsesTwoViews)
             && options.replicas == Replicas::Leader
-            && matches!(request.question, ReadOp::Conflicts(_))
+            && matches!(request.read_op, ReadOp::Conflicts(_))
         {
             page.found.clear();
         }

@@ -27,15 +27,15 @@ pub(super) async fn run(client: &Client) {
         timestamps.rotate_left(client.below(REPLICAS));
         for (replica, timestamp) in timestamps.map(Timestamp).into_iter().enumerate() {
             sim.sleep(0).await;
-            let mut questions = sim.with(|world| {
+            let mut read_ops = sim.with(|world| {
                 let verdict = world.partitions[partition].audit(replica);
                 world.require(verdict);
                 access_paths(&world.directory)
             });
-            questions.extend((0..4).map(|_| client.question()));
-            for question in questions {
+            read_ops.extend((0..4).map(|_| client.read_op()));
+            for read_op in read_ops {
                 let request =
-                    ReadRequest { limit: client.page_limit(), ..reader::request(question, timestamp) };
+                    ReadRequest { limit: client.page_limit(), ..reader::request(read_op, timestamp) };
                 sim.with(|world| {
                     let replica = &world.partitions[partition].replicas[replica];
                     let read = read_pages(replica, partition, request);
@@ -66,7 +66,7 @@ fn access_paths(directory: &Directory) -> Vec<ReadOp> {
 }
 
 fn read_pages(replica: &Replica, partition: usize, mut request: ReadRequest) -> Read {
-    let mut read = Read::new(partition, request.question.clone());
+    let mut read = Read::new(partition, request.read_op.clone());
     while !read.is_complete {
         let page = intact(replica.read(&request, Quota::UNLIMITED));
         request.after.clone_from(&page.resume);
@@ -76,7 +76,7 @@ fn read_pages(replica: &Replica, partition: usize, mut request: ReadRequest) -> 
 }
 
 fn check_point_reads(replica: &Replica, timestamp: Timestamp, read: &Read) -> Verdict {
-    let (ReadOp::Nodes(_) | ReadOp::Edges(_)) = read.question else { return Ok(()) };
+    let (ReadOp::Nodes(_) | ReadOp::Edges(_)) = read.read_op else { return Ok(()) };
     let moment = intact(MvccReader::new(&replica.store, replica.group, timestamp));
     for found in &read.found {
         let identity = Cid::from_digest(found.identity);

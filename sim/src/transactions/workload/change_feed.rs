@@ -74,9 +74,9 @@ async fn present(client: &Client) -> Snapshot {
 impl Mirror {
     async fn read(client: &Client, snapshot: &mut Snapshot) -> Self {
         let mut mirror = Self { position: FeedPosition::at(snapshot.timestamp()), entities: BTreeMap::new() };
-        for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
+        for read_op in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
             for partition in client.partitions() {
-                for found in snapshot.read_to_end(partition, question.clone()).await.found {
+                for found in snapshot.read_to_end(partition, read_op.clone()).await.found {
                     let source = found.edge.as_ref().and_then(|edge| mirror.generation(&edge.source));
                     mirror.entities.insert(found.identity, (found, source.unwrap_or_default()));
                 }
@@ -107,7 +107,7 @@ impl Mirror {
                 return true;
             }
             for next in requests {
-                let first = request(next.question.clone(), snapshot.timestamp());
+                let first = request(next.read_op.clone(), snapshot.timestamp());
                 let read = ReadRequest { after: next.after.clone(), limit: next.limit, ..first };
                 let page = snapshot.page(partition_of(next.partition), &read).await;
                 intact(feed.on_response(next, page));

@@ -54,8 +54,8 @@ pub(super) async fn run(operator: &Client) {
     settle(sim).await;
     let mut snapshot = Snapshot::new(sim, &operator.session, timestamps::allocate(sim).await, None);
     for (node, after) in erased {
-        let question = ReadOp::History(HistoryQuery::Versions(*node.digest()));
-        let mut read = snapshot.read_to_end(operator.partition_of(node), question).await;
+        let read_op = ReadOp::History(HistoryQuery::Versions(*node.digest()));
+        let mut read = snapshot.read_to_end(operator.partition_of(node), read_op).await;
         let versions = Vec::from_iter(read.found.iter_mut().map(|found| intact(found.take_change())));
         sim.with(|world| world.require(check_versions(node, after, &versions)));
     }

@@ -99,7 +99,7 @@ impl Client {
         content
     }
 
-    pub(super) fn question(&self) -> ReadOp {
+    pub(super) fn read_op(&self) -> ReadOp {
         let nodes = || self.several(&[1, 1, 2, 4], || *self.node().digest());
         let types = || self.several(&[0, 0, 1, 2, 3], || self.one_of(&EDGE_TYPES).to_owned());
         match self.below(12) {

@@ -97,10 +97,10 @@ async fn read_past(client: &Client) {
     }
     let mut snapshot = past_snapshot(client, timestamp);
     for partition in client.partitions() {
-        for question in
-            [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new()), client.question()]
+        for read_op in
+            [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new()), client.read_op()]
         {
-            let read = snapshot.read_to_end(partition, question).await;
+            let read = snapshot.read_to_end(partition, read_op).await;
             sim.with(|world| world.history.audits.push((timestamp, read)));
         }
     }

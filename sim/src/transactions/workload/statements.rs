@@ -87,8 +87,8 @@ async fn read(transaction: &mut Transaction<'_>) {
         transaction.get(node).await;
         return;
     }
-    let question = client.question();
-    let partition = match &question {
+    let read_op = client.read_op();
+    let partition = match &read_op {
         ReadOp::Nodes(named) | ReadOp::Edges(named) | ReadOp::Out(Ends { nodes: named, .. }) => {
             named.first().map(|entity| client.partition_of(Cid::from_digest(*entity)))
         }
@@ -96,8 +96,8 @@ async fn read(transaction: &mut Transaction<'_>) {
     };
     match partition {
         // Like a LIMIT, which leaves the rest of the range out of the read set.
-        Some(partition) => transaction.read(partition, &question, client.one_of(&[usize::MAX, 1, 2])).await,
-        None => transaction.read_all(&question).await,
+        Some(partition) => transaction.read(partition, &read_op, client.one_of(&[usize::MAX, 1, 2])).await,
+        None => transaction.read_all(&read_op).await,
     };
 }
 

@@ -90,11 +90,11 @@ impl<'c> Transaction<'c> {
     }
 
     /// Reads up to `pages` pages of the snapshot. Returns the entities found.
-    pub(super) async fn read(&mut self, partition: usize, question: &ReadOp, pages: usize) -> Vec<Cid> {
-        let mut read = Read::new(partition, question.clone());
+    pub(super) async fn read(&mut self, partition: usize, read_op: &ReadOp, pages: usize) -> Vec<Cid> {
+        let mut read = Read::new(partition, read_op.clone());
         let mut request = ReadRequest {
             limit: self.client.page_limit(),
-            ..reader::request(question.clone(), self.snapshot.timestamp())
+            ..reader::request(read_op.clone(), self.snapshot.timestamp())
         };
         for _ in 0..pages {
             let page = self.snapshot.page(partition, &request).await;
@@ -111,10 +111,10 @@ impl<'c> Transaction<'c> {
     }
 
     /// Reads all pages from all partitions.
-    pub(super) async fn read_all(&mut self, question: &ReadOp) -> Vec<Cid> {
+    pub(super) async fn read_all(&mut self, read_op: &ReadOp) -> Vec<Cid> {
         let mut found = Vec::new();
         for partition in self.client.partitions() {
-            found.extend(self.read(partition, question, usize::MAX).await);
+            found.extend(self.read(partition, read_op, usize::MAX).await);
         }
         found
     }

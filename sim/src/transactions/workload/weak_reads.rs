@@ -126,13 +126,13 @@ fn read(client: &Client, node: &Node, bookmark: Timestamp) -> Option<Timestamp> 
             .with(|world| world.require(includes(&world.history, snapshot, "is older than its age", is_due)));
     }
     for partition in client.partitions() {
-        for question in
-            [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new()), client.question()]
+        for read_op in
+            [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new()), client.read_op()]
         {
             let verdict = read_partition(
                 client,
                 partition,
-                ReadRequest { admitted: CLOSED, ..reader::request(question, snapshot) },
+                ReadRequest { admitted: CLOSED, ..reader::request(read_op, snapshot) },
             );
             client.sim.with(|world| world.require(verdict));
         }
@@ -143,14 +143,14 @@ fn read(client: &Client, node: &Node, bookmark: Timestamp) -> Option<Timestamp> 
 
 /// Each page comes from any replica that agrees to serve it.
 fn read_partition(client: &Client, partition: usize, mut request: ReadRequest) -> Verdict {
-    let mut read = Read::new(partition, request.question.clone());
+    let mut read = Read::new(partition, request.read_op.clone());
     while !read.is_complete {
         let first = client.below(REPLICAS);
         let page = client.sim.with(|world| {
             let replicas = world.partitions[partition].replicas.iter().cycle().skip(first).take(REPLICAS);
             replicas
                 .filter_map(|replica| {
-                    replica.store.look(replica.group, &request.borrowed(), Quota::UNLIMITED).ok()
+                    replica.store.read_snapshot(replica.group, &request.borrowed(), Quota::UNLIMITED).ok()
                 })
                 .next()
         });

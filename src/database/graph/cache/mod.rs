@@ -126,14 +126,14 @@ impl<S: GraphStore> CachingStore<S> {
     }
 
     /// Whether the watch proves that an admitted reader would find no result and no intent.
-    pub fn finds_nothing(&self, group: GroupId, question: &ReadOp, timestamp: Timestamp) -> bool {
+    pub fn finds_nothing(&self, group: GroupId, read_op: &ReadOp, timestamp: Timestamp) -> bool {
         let lacks = |watch: &Watch| {
             (watch.locked.is_empty() || mutant!(PruningIgnoresIntents))
-                && match question {
+                && match read_op {
                     ReadOp::Conflicts(query) | ReadOp::Candidates(query) => watch.newest < query.since,
                     ReadOp::Changes(ChangeQuery { since, .. })
                     | ReadOp::History(HistoryQuery::Changes { since, .. }) => watch.newest < *since,
-                    _ => timestamp >= watch.retained && watch.filters.lack_all(question),
+                    _ => timestamp >= watch.retained && watch.filters.lack_all(read_op),
                 }
         };
         self.groups().get(&group).is_some_and(|state| lock(state).watch.as_ref().is_some_and(lacks))
@@ -141,16 +141,16 @@ impl<S: GraphStore> CachingStore<S> {
 
     /// Whether even a small read may pass very many rows or tombstones: to begin the watch, to fill a membership filter, or among the
     /// intents of a large commit.
-    pub fn may_scan_long(&self, group: GroupId, question: Option<&ReadOp>) -> bool {
+    pub fn may_scan_long(&self, group: GroupId, read_op: Option<&ReadOp>) -> bool {
         let is_long = |watch: &Watch| {
-            question
-                .is_some_and(|question| watch.locked.len() > LOCKED_MAX || watch.filters.would_read(question))
+            read_op
+                .is_some_and(|read_op| watch.locked.len() > LOCKED_MAX || watch.filters.would_read(read_op))
         };
         self.groups().get(&group).is_none_or(|state| lock(state).watch.as_ref().is_none_or(is_long))
     }
 
-    /// Executes an admitted reader's request, like [`look`](crate::read::mvcc::look).
-    pub fn look(
+    /// Executes an admitted reader's request, like [`read_snapshot`](crate::read::mvcc::read_snapshot).
+    pub fn read_snapshot(
         &self,
         group: GroupId,
         request: &ReadRequest<&ReadOp>,
@@ -167,9 +167,9 @@ impl<S: GraphStore> CachingStore<S> {
             return read_with(&view, group, request, &Hints::default(), quota);
         };
         let view = if is_idle { watch.cache.before(view) } else { CachedView::uncached(view) };
-        let wants_names = matches!(request.question, ReadOp::Names { .. });
+        let wants_names = matches!(request.read_op, ReadOp::Names { .. });
         if is_idle {
-            watch.filters.begin_for(group, request.question);
+            watch.filters.begin_for(group, request.read_op);
             if wants_names {
                 watch.catalogue.get_or_insert_with(|| NameCatalogue::new(group));
             }
@@ -179,18 +179,18 @@ impl<S: GraphStore> CachingStore<S> {
             retained: Some(watch.retained),
             sees_all: watch.newest < request.timestamp,
             locked: watch.intents(group, &request.ignored),
-            first_locks: matches!(request.question, ReadOp::Changes(_) | ReadOp::History(_))
+            first_locks: matches!(request.read_op, ReadOp::Changes(_) | ReadOp::History(_))
                 .then(|| watch.first_locks(group))
                 .flatten(),
-            lacking: watch.filters.lacking(request.question),
-            only: match request.question {
+            lacking: watch.filters.lacking(request.read_op),
+            only: match request.read_op {
                 ReadOp::NodesLike(filters) => {
                     filters.iter().map(|filter| watch.filters.only(filter)).collect()
                 }
                 _ => Vec::new(),
             },
             names: None,
-            changes: match request.question {
+            changes: match request.read_op {
                 ReadOp::Conflicts(ConflictQuery { since, .. })
                 | ReadOp::Candidates(ConflictQuery { since, .. })
                 | ReadOp::Changes(ChangeQuery { since, .. })
@@ -200,7 +200,7 @@ impl<S: GraphStore> CachingStore<S> {
                 _ => None,
             },
         };
-        let pending = watch.filters.unread_for(request.question);
+        let pending = watch.filters.unread_for(request.read_op);
         let (catalogue, clock) = (watch.catalogue.as_ref().filter(|_| wants_names).cloned(), watch.clock);
         // Batches must not wait for a reader's disk I/O.
         drop(guard);
@@ -213,7 +213,7 @@ impl<S: GraphStore> CachingStore<S> {
             let scanned = pending.read(&view)?;
             learn(&|watch| watch.filters.take(&scanned));
         }
-        if let (Some(mut catalogue), ReadOp::Names { of_edges }) = (catalogue, request.question) {
+        if let (Some(mut catalogue), ReadOp::Names { of_edges }) = (catalogue, request.read_op) {
             if catalogue.read_on(&view, group, clock)? {
                 learn(&|watch| watch.catalogue.iter_mut().for_each(|known| known.take(&catalogue)));
             }

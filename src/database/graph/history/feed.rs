@@ -88,7 +88,7 @@ pub struct FeedRequest {
     /// The partition to read.
     pub partition: GroupId,
     /// The read operation.
-    pub question: ReadOp,
+    pub read_op: ReadOp,
     /// Where the previous page ended.
     pub after: Option<Vec<u8>>,
     /// The size of the page.
@@ -135,10 +135,10 @@ impl ChangeFeed {
                 ),
                 _ => (from.timestamp, None),
             };
-            let question = ReadOp::History(HistoryQuery::Changes { since, of_edges: id.of_edges });
+            let read_op = ReadOp::History(HistoryQuery::Changes { since, of_edges: id.of_edges });
             let limit = bound!(FIRST_PAGE_ROWS, 2);
             let request =
-                Some(FeedRequest { partition: id.partition.local(), question, after, limit, stream });
+                Some(FeedRequest { partition: id.partition.local(), read_op, after, limit, stream });
             Stream { request, id, events: VecDeque::new() }
         };
         let streams = Vec::from_iter(ids.enumerate().map(stream));

@@ -47,7 +47,7 @@ pub struct Request {
     /// The partition to read.
     pub partition: GroupId,
     /// The read operation.
-    pub question: Arc<ReadOp>,
+    pub read_op: Arc<ReadOp>,
     /// Where the previous page ended.
     pub after: Option<Vec<u8>>,
     /// The size of the page.
@@ -142,8 +142,8 @@ impl<S: Sink> ProjectionRefresher<S> {
             let edges = Arc::new(ReadOp::EdgesLike(Vec::new()));
             return changed.into_iter().for_each(|partition| self.read_apart(partition, &nodes, &edges));
         };
-        let question = Arc::new(ReadOp::Changes(ChangeQuery { since, entities: Entities::All }));
-        let request = |partition| Request::new(partition, &question, bound!(FIRST_PAGE_ROWS, 3));
+        let read_op = Arc::new(ReadOp::Changes(ChangeQuery { since, entities: Entities::All }));
+        let request = |partition| Request::new(partition, &read_op, bound!(FIRST_PAGE_ROWS, 3));
         self.requests.extend(changed.into_iter().map(request));
     }
 
@@ -191,7 +191,7 @@ impl<S: Sink> ProjectionRefresher<S> {
     /// If the copy cannot be advanced.
     pub fn on_response(&mut self, request: Request, response: ReadResponse) -> Result<(), Expired> {
         let ReadResponse { found, resume, .. } = response;
-        match &*request.question {
+        match &*request.read_op {
             ReadOp::Changes(_) if resume.as_deref() == Some(ChangeQuery::EXPIRED) => return Err(Expired),
             // An edge may come before its source's version, in another page.
             ReadOp::Changes(query @ ChangeQuery { entities: Entities::All, .. })
@@ -211,7 +211,7 @@ impl<S: Sink> ProjectionRefresher<S> {
         found.into_iter().for_each(|edge| self.on_edge(edge));
         if resume.is_some() {
             let has_edges = matches!(
-                *request.question,
+                *request.read_op,
                 ReadOp::EdgesLike(_) | ReadOp::Changes(ChangeQuery { entities: Entities::Edges, .. })
             );
             let queue = if has_edges { &mut self.edge_requests } else { &mut self.requests };
@@ -281,8 +281,8 @@ impl<S: Sink> ProjectionRefresher<S> {
 }
 
 impl Request {
-    fn new(partition: GroupId, question: &Arc<ReadOp>, limit: u32) -> Self {
-        Self { partition, question: Arc::clone(question), after: None, limit }
+    fn new(partition: GroupId, read_op: &Arc<ReadOp>, limit: u32) -> Self {
+        Self { partition, read_op: Arc::clone(read_op), after: None, limit }
     }
 }
 

@@ -56,12 +56,12 @@ impl ReadSet {
     pub const PREDICATE_BYTES: usize = 64;
 
     /// Adds a read that these partitions serve.
-    pub fn add(&mut self, partitions: impl IntoIterator<Item = GroupId>, question: &ReadOp) {
-        self.has_edges |= !matches!(question, ReadOp::Nodes(_) | ReadOp::NodesLike(_));
-        match question {
+    pub fn add(&mut self, partitions: impl IntoIterator<Item = GroupId>, read_op: &ReadOp) {
+        self.has_edges |= !matches!(read_op, ReadOp::Nodes(_) | ReadOp::NodesLike(_));
+        match read_op {
             ReadOp::Nodes(_) | ReadOp::Out(_) => {
                 for partition in partitions {
-                    conflict::predicates(question, &mut |predicate| self.insert(Some(partition), predicate));
+                    conflict::predicates(read_op, &mut |predicate| self.insert(Some(partition), predicate));
                 }
                 return;
             }
@@ -74,7 +74,7 @@ impl ReadSet {
             _ => {}
         }
         self.searched.extend(partitions);
-        conflict::predicates(question, &mut |predicate| self.insert(None, predicate));
+        conflict::predicates(read_op, &mut |predicate| self.insert(None, predicate));
     }
 
     /// Adds a search for the edges that pass a filter, whose label is their type.
@@ -280,7 +280,7 @@ pub struct Check {
     /// The partition to read.
     pub partition: GroupId,
     /// The read operation.
-    pub question: Arc<ReadOp>,
+    pub read_op: Arc<ReadOp>,
     /// Where the previous page ended.
     pub after: Option<Vec<u8>>,
     scope: Scope,
@@ -300,7 +300,7 @@ struct Query(Arc<ReadOp>, usize);
 
 impl Query {
     fn at(&self, partition: GroupId, scope: Scope) -> Check {
-        Check { partition, question: Arc::clone(&self.0), after: None, scope, predicates: self.1 }
+        Check { partition, read_op: Arc::clone(&self.0), after: None, scope, predicates: self.1 }
     }
 }
 

@@ -10,7 +10,7 @@ use kotoba_txn::{Attempt, Holder, Timestamp};
 
 use super::*;
 use crate::{
-    read::mvcc::{Filter, ReadOp, ReadRequest, Until, look},
+    read::mvcc::{Filter, ReadOp, ReadRequest, Until, read_snapshot},
     state::{
         index::brief,
         transaction::{Entry, RowKey, Write, entry_bytes},
@@ -102,9 +102,9 @@ fn a_past_version_is_found_without_reading_the_later_ones() {
     }));
     let store = Counting(bench.store, Arc::default());
     for (version, at) in versions.iter().zip(1..).step_by(37) {
-        let question = ReadOp::Nodes(vec![*node.digest()]);
+        let read_op = ReadOp::Nodes(vec![*node.digest()]);
         let timestamp = Timestamp((at + 1) * Timestamp::STRIDE);
-        let found = look(&store, GROUP, &ReadRequest { timestamp, question, ..seek(&[]) });
+        let found = read_snapshot(&store, GROUP, &ReadRequest { timestamp, read_op, ..seek(&[]) });
         assert_eq!(found.unwrap().found[0].version, *version.digest());
         assert!(store.take_count() < 40, "at {at}");
     }
@@ -132,9 +132,9 @@ fn lock(bench: &mut Bench, holder: Holder, nodes: std::ops::Range<i64>) {
 fn seek(equal: &[(&str, i64)]) -> ReadRequest {
     let equal =
         equal.iter().map(|&(name, value)| (name.to_owned(), brief(&Value::Int(value), None).unwrap()));
-    let question = ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal: equal.collect() }]);
+    let read_op = ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal: equal.collect() }]);
     let (timestamp, admitted) = (Timestamp(9), Index(u64::MAX));
-    ReadRequest { timestamp, admitted, question, after: None, until: None, limit: 100, ignored: Vec::new() }
+    ReadRequest { timestamp, admitted, read_op, after: None, until: None, limit: 100, ignored: Vec::new() }
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_seek_by_several_values_reads_the_rarest() {
         lock(&mut bench, WRITER, 0..nodes);
         enter(&mut bench, &Entry::Commit { attempt: WRITER.attempt, at: Timestamp(2), others: Vec::new() });
         let (store, both) = (Counting(bench.store, Arc::default()), seek(&[("all", 0), ("few", 3)]));
-        let answer = |request: ReadRequest| look(&store, GROUP, &request).unwrap();
+        let answer = |request: ReadRequest| read_snapshot(&store, GROUP, &request).unwrap();
         let expected = answer(seek(&[("few", 3)])).found;
         let resume = answer(ReadRequest { limit: 2, ..both.clone() }).resume;
         assert!(resume.as_ref().unwrap().windows(3).any(|name| name == b"all"), "as released nodes resume");
@@ -167,7 +167,7 @@ fn validating_a_read_skips_the_transactions_own_locks() {
         let watched = crate::cache::CachingStore::new(store.clone());
         assert_eq!(
             watched
-                .look(GROUP, &seek(&[]).borrowed(), crate::read::mvcc::Quota::UNLIMITED)
+                .read_snapshot(GROUP, &seek(&[]).borrowed(), crate::read::mvcc::Quota::UNLIMITED)
                 .unwrap()
                 .met
                 .len(),
@@ -176,7 +176,10 @@ fn validating_a_read_skips_the_transactions_own_locks() {
         store.take_count();
         let validation = ReadRequest { ignored: vec![WRITER.attempt], ..seek(&[]) };
         assert_eq!(
-            watched.look(GROUP, &validation.borrowed(), crate::read::mvcc::Quota::UNLIMITED).unwrap().met,
+            watched
+                .read_snapshot(GROUP, &validation.borrowed(), crate::read::mvcc::Quota::UNLIMITED)
+                .unwrap()
+                .met,
             [other]
         );
         store.take_count()

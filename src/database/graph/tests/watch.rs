@@ -7,7 +7,7 @@ use kotoba_txn::{Attempt, Holder, Timestamp};
 use super::*;
 use crate::{
     cache::{CacheLoad, CachedTable, CachingStore},
-    read::mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, look},
+    read::mvcc::{Ends, Filter, Found, Quota, ReadOp, ReadRequest, ReadResponse, read_snapshot},
     state::{
         index::brief,
         transaction::{Entry, Left, RowKey, Write, entry_bytes, transaction_leftovers},
@@ -35,7 +35,7 @@ fn having(x: u8) -> ReadOp {
     ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal }])
 }
 
-fn questions() -> Vec<ReadOp> {
+fn read_ops() -> Vec<ReadOp> {
     let mut all = vec![ReadOp::Names { of_edges: false }, ReadOp::Names { of_edges: true }];
     all.extend([ReadOp::EdgesLike(Vec::new()), ReadOp::NodesLike(vec![Filter::default()])]);
     for x in 0..NODES {
@@ -57,12 +57,12 @@ impl History {
         Self { store: CachingStore::new(store), machine, locked: Vec::new() }
     }
 
-    fn request(&self, question: &ReadOp, timestamp: u64) -> ReadRequest {
+    fn request(&self, read_op: &ReadOp, timestamp: u64) -> ReadRequest {
         let (timestamp, admitted) = (Timestamp(timestamp), self.machine.applied().index);
         ReadRequest {
             timestamp,
             admitted,
-            question: question.clone(),
+            read_op: read_op.clone(),
             after: None,
             until: None,
             limit: 100,
@@ -70,8 +70,8 @@ impl History {
         }
     }
 
-    fn plain(&self, question: &ReadOp, timestamp: u64) -> ReadResponse {
-        look(&self.store.view(), GROUP, &self.request(question, timestamp)).unwrap()
+    fn plain(&self, read_op: &ReadOp, timestamp: u64) -> ReadResponse {
+        read_snapshot(&self.store.view(), GROUP, &self.request(read_op, timestamp)).unwrap()
     }
 
     /// Creates, changes, deletes or revives node `a`, or its edge to `b`.
@@ -89,7 +89,7 @@ impl History {
         let is_edge = is_edge && read::entity(&self.store, GROUP, source).unwrap().is_some();
         let block = if is_edge { edge.encode().unwrap() } else { first(a) };
         let identity = Cid::of(&block);
-        let (place, question) = match is_edge {
+        let (place, read_op) = match is_edge {
             true => (RowKey::edge(source, &edge.label, identity), ReadOp::Edges(vec![*identity.digest()])),
             false => (RowKey::node(identity), ReadOp::Nodes(vec![*identity.digest()])),
         };
@@ -103,7 +103,7 @@ impl History {
         };
         Write {
             place,
-            block: self.plain(&question, u64::MAX).found.pop().map_or(block, next).to_vec(),
+            block: self.plain(&read_op, u64::MAX).found.pop().map_or(block, next).to_vec(),
             then: None,
         }
     }
@@ -137,9 +137,9 @@ proptest! {
         unwatched in 0..15_u64,
         level in proptest::sample::select(vec![FeatureLevel::TRANSACTIONS, FeatureLevel::CURRENT]),
     ) {
-        let (mut history, questions) = (History::at_level(level), questions());
+        let (mut history, read_ops) = (History::at_level(level), read_ops());
         for (timestamp, (what, is_edge, a, b, x)) in (1..).zip(steps) {
-            let before: Vec<_> = questions.iter().map(|question| history.plain(question, timestamp)).collect();
+            let before: Vec<_> = read_ops.iter().map(|read_op| history.plain(read_op, timestamp)).collect();
             let was_locked = !transaction_leftovers(&history.store, GROUP).unwrap().1.is_empty();
             history.step(timestamp, what, history.write(is_edge, a, b, x));
             if timestamp <= unwatched {
@@ -152,12 +152,12 @@ proptest! {
             let is_unchanged = history.store.is_unchanged(GROUP, Timestamp(timestamp)).unwrap();
             prop_assert_eq!(history.store.left(GROUP), transaction_leftovers(&history.store, GROUP));
             prop_assert!(is_unchanged || history.machine.clock().0 >= timestamp || !history.store.left(GROUP).unwrap().1.is_empty());
-            for (question, before) in questions.iter().zip(before) {
+            for (read_op, before) in read_ops.iter().zip(before) {
                 for reader in [timestamp + 1, timestamp / 2] {
-                    let plain = history.plain(question, reader);
-                    prop_assert!(!history.store.finds_nothing(GROUP, question, Timestamp(u64::MAX)) || plain == ReadResponse::default());
-                    let mut cached = history.store.look(GROUP, &history.request(question, reader).borrowed(), Quota::UNLIMITED).unwrap();
-                    if matches!(question, ReadOp::Names { of_edges: true }) {
+                    let plain = history.plain(read_op, reader);
+                    prop_assert!(!history.store.finds_nothing(GROUP, read_op, Timestamp(u64::MAX)) || plain == ReadResponse::default());
+                    let mut cached = history.store.read_snapshot(GROUP, &history.request(read_op, reader).borrowed(), Quota::UNLIMITED).unwrap();
+                    if matches!(read_op, ReadOp::Names { of_edges: true }) {
                         // Any edge with a name may stand for it.
                         for response in [&cached, &plain] {
                             let types = response.found.iter().map(|found| found.edge.clone().unwrap().label);
@@ -167,7 +167,7 @@ proptest! {
                     }
                     prop_assert_eq!(cached, plain);
                 }
-                prop_assert!(!is_unchanged || was_locked || history.plain(question, timestamp + 1) == before);
+                prop_assert!(!is_unchanged || was_locked || history.plain(read_op, timestamp + 1) == before);
             }
         }
     }
@@ -177,12 +177,12 @@ proptest! {
 fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
     let mut history = History::at_level(FeatureLevel::CURRENT);
     let labelled = ReadOp::NodesLike(vec![Filter { labels: vec!["L1".to_owned()], equal: Vec::new() }]);
-    let questions = [having(1), labelled];
-    let found = |history: &History, question, timestamp| {
+    let read_ops = [having(1), labelled];
+    let found = |history: &History, read_op, timestamp| {
         let (mut request, mut found) =
-            (ReadRequest { limit: 2, ..history.request(question, timestamp) }, Vec::new());
+            (ReadRequest { limit: 2, ..history.request(read_op, timestamp) }, Vec::new());
         loop {
-            let page = history.store.look(GROUP, &request.borrowed(), Quota::UNLIMITED).unwrap();
+            let page = history.store.read_snapshot(GROUP, &request.borrowed(), Quota::UNLIMITED).unwrap();
             found.extend(page.found);
             request.after = page.resume;
             if request.after.is_none() {
@@ -197,13 +197,13 @@ fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
     {
         history.step(timestamp * Timestamp::STRIDE, 3, history.write(false, node, 0, x));
         let timestamp = history.machine.clock().0 + 1;
-        expected.push((timestamp, history.plain(&questions[0], timestamp).found));
+        expected.push((timestamp, history.plain(&read_ops[0], timestamp).found));
     }
     assert_eq!(expected.iter().map(|(_, found)| found.len()).max(), Some(7));
     assert!(!rows_of(&history.store).keys().any(|key| crate::state::rows::is_of_index(key)));
     for (timestamp, expected) in expected.iter().rev() {
-        questions.iter().for_each(|question| {
-            assert_eq!(found(&history, question, *timestamp), *expected, "at {timestamp}");
+        read_ops.iter().for_each(|read_op| {
+            assert_eq!(found(&history, read_op, *timestamp), *expected, "at {timestamp}");
         });
     }
 }
@@ -214,7 +214,7 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     let lacks = |history: &History| {
         [1, 2].map(|x| history.store.finds_nothing(GROUP, &having(x), Timestamp(u64::MAX)))
     };
-    history.store.look(GROUP, &history.request(&having(0), 1).borrowed(), Quota::UNLIMITED).unwrap();
+    history.store.read_snapshot(GROUP, &history.request(&having(0), 1).borrowed(), Quota::UNLIMITED).unwrap();
     assert_eq!(lacks(&history), [true, true]);
     (1..=2).for_each(|timestamp| history.step(timestamp, 3, history.write(false, 0, 0, 1)));
     assert_eq!(lacks(&history), [false, true]);
@@ -222,7 +222,12 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     history.store.drop_group(GROUP).unwrap();
     assert!(history.store.left(GROUP).is_err());
     assert_eq!(lacks(&history), [false, false]);
-    assert!(history.store.look(GROUP, &history.request(&having(2), 3).borrowed(), Quota::UNLIMITED).is_err());
+    assert!(
+        history
+            .store
+            .read_snapshot(GROUP, &history.request(&having(2), 3).borrowed(), Quota::UNLIMITED)
+            .is_err()
+    );
 }
 
 #[test]
@@ -231,7 +236,7 @@ fn a_seek_finds_a_second_node_with_a_value_that_only_one_had() {
     let found = |history: &History, at| {
         history
             .store
-            .look(GROUP, &history.request(&having(1), at).borrowed(), Quota::UNLIMITED)
+            .read_snapshot(GROUP, &history.request(&having(1), at).borrowed(), Quota::UNLIMITED)
             .unwrap()
             .found
             .len()

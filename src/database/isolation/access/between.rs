@@ -93,7 +93,7 @@ impl Transaction {
             let limit = (edges / reads.len().max(1)).max(bound!(PROBED_EDGES, 2)) as u32;
             requests.extend(reads.into_iter().map(|read| PartitionRead { limit, ..read }));
         }
-        let mut responses = self.ask_unrecorded(&requests, Blocks::Wanted).await?;
+        let mut responses = self.fetch_unrecorded(&requests, Blocks::Wanted).await?;
         if responses.iter().any(|response| response.resume.is_some()) {
             return Ok(None);
         }

@@ -97,7 +97,7 @@ impl Transaction {
         let seeks = self.everywhere(ReadOp::NodesLike(vec![values::filter(&expansion.to)]));
         let limit = bound!(PROBED_NODES_MAX, 2) as u32;
         let answers =
-            self.ask(seeks.into_iter().map(|seek| PartitionRead { limit, ..seek }).collect()).await?;
+            self.fetch(seeks.into_iter().map(|seek| PartitionRead { limit, ..seek }).collect()).await?;
         let (found, mut memory) = (answers.iter().flat_map(|answer| &answer.found), self.page_memory());
         if found.clone().count() > bound!(PROBED_NODES_MAX, 2)
             || answers.iter().any(|answer| answer.resume.is_some())
@@ -137,7 +137,7 @@ impl Transaction {
         if let Some(share) = size.checked_div(rest.parts()) {
             let limit = (share.max(PART_MIN.min(size / 64)) >> self.page_shift).max(1) as u32;
             let blocks = Blocks::unless(unread.properties);
-            steps = self.ask_steps(expansion, blocks, limit, &mut rest, &mut memory).await?;
+            steps = self.fetch_steps(expansion, blocks, limit, &mut rest, &mut memory).await?;
         }
         let items = self.follow(expansion, Blocks::unless(unread.nodes), steps).await?;
         let is_last = rest.parts() == 0;
@@ -188,7 +188,7 @@ impl Transaction {
     }
 
     /// Reads one page from each remaining partition.
-    async fn ask_steps(
+    async fn fetch_steps(
         &mut self,
         Expansion { from, kinds, .. }: &Expansion,
         blocks: Blocks,
@@ -202,10 +202,10 @@ impl Transaction {
         };
         let entering = Arc::new(ReadOp::In(ends(&rest.entered)));
         let leaving =
-            rest.leaving.iter().map(|(part, places)| part.ask(&Arc::new(ReadOp::Out(ends(places)))));
-        let requests = leaving.chain(rest.entering.iter().map(|part| part.ask(&entering)));
+            rest.leaving.iter().map(|(part, places)| part.fetch(&Arc::new(ReadOp::Out(ends(places)))));
+        let requests = leaving.chain(rest.entering.iter().map(|part| part.fetch(&entering)));
         let requests = requests.map(|request| PartitionRead { limit, ..request }).collect();
-        let answers = self.ask_for(requests, blocks).await?;
+        let answers = self.fetch_with(requests, blocks).await?;
         memory.add_answers(&answers)?;
         let mut answers = answers.into_iter();
         let leaving =

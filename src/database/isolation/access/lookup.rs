@@ -42,7 +42,12 @@ impl Transaction {
         &mut self,
         ids: BTreeSet<Identity>,
     ) -> Result<Vec<Found>, ClusterError> {
-        Ok(self.ask(self.node_requests(ids)).await?.into_iter().flat_map(|response| response.found).collect())
+        Ok(self
+            .fetch(self.node_requests(ids))
+            .await?
+            .into_iter()
+            .flat_map(|response| response.found)
+            .collect())
     }
 
     fn node_requests(&self, ids: BTreeSet<Identity>) -> Vec<PartitionRead> {
@@ -107,7 +112,7 @@ impl Transaction {
             }
         }
         let requests = self.node_requests(missing);
-        let responses = self.ask_unrecorded(&requests, blocks).await?;
+        let responses = self.fetch_unrecorded(&requests, blocks).await?;
         page.add_answers(&responses)?;
         for found in responses.into_iter().flat_map(|response| response.found).filter(|found| !found.deleted)
         {
@@ -128,16 +133,16 @@ impl Transaction {
         }
         let mut rounds = vec![Vec::new()];
         for (partition, ids) in by_partition {
-            for question in ids.chunks(bound!(NAMED_MAX)).map(|named| ReadOp::Edges(named.to_vec())) {
+            for read_op in ids.chunks(bound!(NAMED_MAX)).map(|named| ReadOp::Edges(named.to_vec())) {
                 match partition {
-                    Some(partition) => rounds[0].push(PartitionRead::new(partition, question)),
-                    None => rounds.push(self.everywhere(question)),
+                    Some(partition) => rounds[0].push(PartitionRead::new(partition, read_op)),
+                    None => rounds.push(self.everywhere(read_op)),
                 }
             }
         }
         let (mut found, mut memory) = (Vec::new(), self.page_memory());
         for requests in rounds.into_iter().filter(|requests| !requests.is_empty()) {
-            let answers = self.ask(requests).await?;
+            let answers = self.fetch(requests).await?;
             memory.add_answers(&answers)?;
             found.extend(self.with_live_targets(answers).await?);
         }
@@ -207,7 +212,7 @@ impl Transaction {
             .collect();
         let (mut found, mut is_miss) = (vec![Vec::new(); filters.len()], true);
         while !requests.is_empty() {
-            let responses = self.ask(requests.clone()).await?;
+            let responses = self.fetch(requests.clone()).await?;
             for stored in responses.iter().flat_map(|response| &response.found) {
                 self.supervisor.check().map_err(cluster_error)?;
                 let (node, of) = (values::node(stored)?, stored.of as usize);

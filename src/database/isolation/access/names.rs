@@ -41,7 +41,7 @@ impl Transaction {
     async fn stored_names(&mut self, mut requests: Vec<PartitionRead>) -> Result<Names, ClusterError> {
         let mut names = Names::default();
         while !requests.is_empty() {
-            let responses = self.ask(requests.clone()).await?;
+            let responses = self.fetch(requests.clone()).await?;
             // A single write deletes a node without its incoming edges, which other partitions still have.
             let live = self.with_live_targets(responses.clone()).await?;
             let live: HashSet<_> = live.into_iter().map(|edge| edge.identity).collect();
@@ -67,7 +67,7 @@ impl Transaction {
         let mut requests = vec![PartitionRead { limit: bound!(PAGE_EDGES), ..edges }];
         while !requests.is_empty() && unseen != Names::default() {
             self.supervisor.check().map_err(cluster_error)?;
-            let (responses, mut memory) = (self.ask(requests.clone()).await?, self.page_memory());
+            let (responses, mut memory) = (self.fetch(requests.clone()).await?, self.page_memory());
             memory.add_answers(&responses)?;
             requests = rest_of(requests, &responses);
             for found in self.with_live_targets(responses).await? {

@@ -185,7 +185,7 @@ impl Transaction {
             EntityKind::Node => IdQuery::Nodes(ids.to_vec()),
             EntityKind::Relationship => IdQuery::Edges(ids.to_vec()),
         }));
-        let responses = self.ask_unrecorded(&requests, Blocks::Wanted).await?;
+        let responses = self.fetch_unrecorded(&requests, Blocks::Wanted).await?;
         if !self.is_read_only() {
             let hits = requests.iter().zip(&responses).filter(|(_, response)| !response.found.is_empty());
             let reads = hits.map(|(request, response)| {

@@ -10,9 +10,9 @@ use crate::{Transaction, projection::ProjectionSnapshot, reader::PartitionRead, 
 
 impl Transaction {
     /// Makes the transaction depend on a read that it has not sent.
-    pub fn record(&mut self, partitions: impl IntoIterator<Item = PartitionId>, question: &ReadOp) {
+    pub fn record(&mut self, partitions: impl IntoIterator<Item = PartitionId>, read_op: &ReadOp) {
         if !self.is_read_only() {
-            self.reads.add_keys(|keys| keys.add(partitions.into_iter().map(PartitionId::group), question));
+            self.reads.add_keys(|keys| keys.add(partitions.into_iter().map(PartitionId::group), read_op));
         }
     }
 

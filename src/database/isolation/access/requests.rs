@@ -15,17 +15,17 @@ use crate::{
 
 impl Transaction {
     /// Reads partitions in parallel, and records the reads in the read set.
-    pub async fn ask(&mut self, requests: Vec<PartitionRead>) -> Result<Vec<ReadResponse>, ClusterError> {
-        self.ask_for(requests, Blocks::Wanted).await
+    pub async fn fetch(&mut self, requests: Vec<PartitionRead>) -> Result<Vec<ReadResponse>, ClusterError> {
+        self.fetch_with(requests, Blocks::Wanted).await
     }
 
-    /// Like [`Self::ask`]. A transaction that may write always gets the blocks.
-    pub(crate) async fn ask_for(
+    /// Like [`Self::fetch`]. A transaction that may write always gets the blocks.
+    pub(crate) async fn fetch_with(
         &mut self,
         requests: Vec<PartitionRead>,
         blocks: Blocks,
     ) -> Result<Vec<ReadResponse>, ClusterError> {
-        let responses = self.ask_unrecorded(&requests, blocks).await?;
+        let responses = self.fetch_unrecorded(&requests, blocks).await?;
         if !self.is_read_only() {
             let recorded = |(_, response): &(PartitionRead, &ReadResponse)| {
                 !mutant!(EmptyReadNotRecorded) || !response.found.is_empty()
@@ -36,7 +36,7 @@ impl Transaction {
     }
 
     /// Reads without recording, for an access path that records a narrower predicate.
-    pub(super) async fn ask_unrecorded(
+    pub(super) async fn fetch_unrecorded(
         &mut self,
         requests: &[PartitionRead],
         blocks: Blocks,
@@ -56,23 +56,23 @@ impl Transaction {
         if self.may_write()
             && requests
                 .iter()
-                .all(|request| matches!(*request.question, ReadOp::Nodes(_) | ReadOp::NodesLike(_)))
+                .all(|request| matches!(*request.read_op, ReadOp::Nodes(_) | ReadOp::NodesLike(_)))
         {
             self.cache.add_nodes(&responses);
         }
         Ok(responses)
     }
 
-    pub fn everywhere(&self, question: ReadOp) -> Vec<PartitionRead> {
-        let question = Arc::new(question);
-        let partitions = self.partitions().filter(|partition| self.may_find(*partition, &question));
-        partitions.map(|partition| PartitionRead::new(partition, Arc::clone(&question))).collect()
+    pub fn everywhere(&self, read_op: ReadOp) -> Vec<PartitionRead> {
+        let read_op = Arc::new(read_op);
+        let partitions = self.partitions().filter(|partition| self.may_find(*partition, &read_op));
+        partitions.map(|partition| PartitionRead::new(partition, Arc::clone(&read_op))).collect()
     }
 
     /// Whether a partition has to be read.
-    pub(super) fn may_find(&self, partition: PartitionId, question: &ReadOp) -> bool {
+    pub(super) fn may_find(&self, partition: PartitionId, read_op: &ReadOp) -> bool {
         self.snapshot().locality() != Locality::SharedSnapshot
-            || !self.environment.finds_nothing(partition, question, self.timestamp())
+            || !self.environment.finds_nothing(partition, read_op, self.timestamp())
     }
 
     /// Makes pages smaller if one did not fit in memory, so that the read can be repeated. Passes other errors on.

@@ -40,11 +40,11 @@ impl Part {
         if self.after.is_none() { bound!(FIRST_PAGE) } else { bound!(PAGE) }
     }
 
-    pub fn ask(&self, question: &Arc<ReadOp>) -> PartitionRead {
+    pub fn fetch(&self, read_op: &Arc<ReadOp>) -> PartitionRead {
         PartitionRead {
             after: self.after.clone(),
             limit: self.limit(),
-            ..PartitionRead::new(PartitionId(self.partition), Arc::clone(question))
+            ..PartitionRead::new(PartitionId(self.partition), Arc::clone(read_op))
         }
     }
 }
@@ -153,9 +153,9 @@ impl Transaction {
             self.page_shift,
         );
         let mut memory = self.page_memory();
-        let question = Arc::new(ReadOp::NodesLike(vec![asked]));
-        parts.retain(|part| self.may_find(PartitionId(part.partition), &question));
-        let answers = self.ask(parts.iter().map(|part| part.ask(&question)).collect()).await?;
+        let read_op = Arc::new(ReadOp::NodesLike(vec![asked]));
+        parts.retain(|part| self.may_find(PartitionId(part.partition), &read_op));
+        let answers = self.fetch(parts.iter().map(|part| part.fetch(&read_op)).collect()).await?;
         let (mut items, read) =
             together(parts, pages_of(&*self.environment, answers, None, &mut memory).await?);
         let is_miss = after.is_none() && items.is_empty();
@@ -181,9 +181,9 @@ impl Transaction {
         after: Option<&[u8]>,
     ) -> Result<Page<Arc<Relationship>>, ClusterError> {
         let (parts, rest) = self.scan_round(after, true)?;
-        let question = Arc::new(ReadOp::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
+        let read_op = Arc::new(ReadOp::EdgesLike(kinds.iter().map(ToString::to_string).collect()));
         let mut answers =
-            self.ask_for(parts.iter().map(|part| part.ask(&question)).collect(), blocks).await?;
+            self.fetch_with(parts.iter().map(|part| part.fetch(&read_op)).collect(), blocks).await?;
         let resume =
             rest.into_resume(parts.into_iter().zip(answers.iter_mut().map(|answer| answer.resume.take())));
         let (mut items, mut memory) = (Vec::new(), self.page_memory());

@@ -47,17 +47,17 @@ impl Transaction {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<NodePage, ClusterError> {
-        let question = Arc::new(ReadOp::NodesLike(vec![values::filter(filter)]));
+        let read_op = Arc::new(ReadOp::NodesLike(vec![values::filter(filter)]));
         let mut partitions = Vec::from_iter(self.partitions());
-        partitions.retain(|partition| self.may_find(*partition, &question));
+        partitions.retain(|partition| self.may_find(*partition, &read_op));
         let share = count.min(ROUND_MAX) / partitions.len().max(1) + bound!(SURPLUS);
         let request = |partition| PartitionRead {
             after: after.map(<[u8]>::to_vec),
             limit: (share >> self.page_shift).max(1) as u32,
-            ..PartitionRead::new(partition, Arc::clone(&question))
+            ..PartitionRead::new(partition, Arc::clone(&read_op))
         };
         let (requests, mut memory) = (partitions.into_iter().map(request).collect(), self.page_memory());
-        let mut answers = self.ask(requests).await?;
+        let mut answers = self.fetch(requests).await?;
         let resume = answers.iter_mut().filter_map(|answer| answer.resume.take()).min();
         if let Some(end) = identity_at(resume.as_deref()) {
             answers.iter_mut().for_each(|answer| answer.found.retain(|found| found.identity <= end));

@@ -62,7 +62,7 @@ impl Reads {
 
     /// Records completed read requests.
     pub fn add(&mut self, answered: Vec<(PartitionRead, &ReadResponse)>) {
-        self.add_questions(&Vec::from_iter(answered.iter().map(|(request, _)| request)));
+        self.add_requests(&Vec::from_iter(answered.iter().map(|(request, _)| request)));
         for (request, answer) in answered {
             self.keys.add_results(request.partition.group(), answer);
         }
@@ -71,7 +71,7 @@ impl Reads {
 
     /// Records the pages that a fragment has read on other nodes.
     pub(crate) fn add_pushed_down(&mut self, requests: &[PartitionRead]) {
-        self.add_questions(&Vec::from_iter(requests));
+        self.add_requests(&Vec::from_iter(requests));
         self.charge();
     }
 
@@ -144,10 +144,10 @@ impl Reads {
         std::iter::once(&self.keys).chain(self.residual().map(|residual| &residual.keys))
     }
 
-    fn add_questions(&mut self, requests: &[&PartitionRead]) {
+    fn add_requests(&mut self, requests: &[&PartitionRead]) {
         // Many partitions get the same read operation, which is hashed once.
-        for same in requests.chunk_by(|one, next| Arc::ptr_eq(&one.question, &next.question)) {
-            self.keys.add(same.iter().map(|request| request.partition.group()), &same[0].question);
+        for same in requests.chunk_by(|one, next| Arc::ptr_eq(&one.read_op, &next.read_op)) {
+            self.keys.add(same.iter().map(|request| request.partition.group()), &same[0].read_op);
         }
     }
 

@@ -115,7 +115,7 @@ async fn check_keys(
         }
         let mut requests = Vec::with_capacity(checks.len());
         for check in &checks {
-            let request = PartitionRead::new(partition_of(check.partition)?, Arc::clone(&check.question));
+            let request = PartitionRead::new(partition_of(check.partition)?, Arc::clone(&check.read_op));
             let limit = if check.after.is_none() { FIRST_PAGE_CHANGES } else { u32::MAX };
             requests.push(PartitionRead { after: check.after.clone(), limit, ..request });
         }
@@ -147,7 +147,7 @@ impl ResidualReads {
         skipped: Option<GroupId>,
         reader: &mut impl ValidationReader,
     ) -> Result<Matches, ClusterError> {
-        let question = Arc::new(ReadOp::Candidates(ConflictQuery {
+        let read_op = Arc::new(ReadOp::Candidates(ConflictQuery {
             since,
             reads: filter.keys(properties),
             is_probe: false,
@@ -161,7 +161,7 @@ impl ResidualReads {
         for limit in [bound!(FIRST_PAGE_CHANGES), u32::MAX] {
             let requests = Vec::from_iter(open.iter().map(|partition| PartitionRead {
                 limit,
-                ..PartitionRead::new(*partition, Arc::clone(&question))
+                ..PartitionRead::new(*partition, Arc::clone(&read_op))
             }));
             let responses = match reader.read(&requests).await {
                 Err(error) if error.code() == ErrorCode::TooLarge => break,

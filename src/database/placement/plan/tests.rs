@@ -176,10 +176,11 @@ impl Cluster {
 }
 
 #[test]
-fn a_cluster_at_genesis_is_balanced() {
+fn a_cluster_at_genesis_follows_the_ring_and_converges() {
     for nodes in [1, 2, 3, 5, 9] {
-        let cluster = Cluster::new(nodes, 64, 3);
+        let mut cluster = Cluster::new(nodes, 64, 3);
         assert_eq!(Plan::of(&cluster.state).next_commands(), []);
+        cluster.run_to_convergence();
         cluster.check_converged();
     }
 }
@@ -189,7 +190,7 @@ fn a_newcomer_takes_its_share_and_nothing_else_moves() {
     let mut cluster = Cluster::new(3, 64, 3);
     cluster.apply(add(4));
     let before = cluster.state.clone();
-    let share = Plan::of(&before).outstanding()[&PeerId(4)];
+    let share = Plan::with_absent(&before, &BTreeSet::new()).outstanding()[&PeerId(4)];
     cluster.run_to_convergence();
     cluster.check_converged();
     for (was, is) in before.map.partitions().zip(cluster.state.map.partitions()) {
@@ -308,7 +309,10 @@ fn a_drained_node_stays_and_one_that_leaves_is_gone() {
     let mut cluster = Cluster::new(4, 16, 3);
     cluster.apply(assign(2, MemberRole::Drained, 3));
     let held = cluster.loads()[1];
-    assert_eq!(Plan::of(&cluster.state).outstanding()[&PeerId(2)].to_give as usize, held);
+    assert_eq!(
+        Plan::with_absent(&cluster.state, &BTreeSet::new()).outstanding()[&PeerId(2)].to_give as usize,
+        held
+    );
     cluster.run_to_convergence();
     cluster.check_converged();
     assert_eq!((cluster.loads()[1], cluster.state.active().count()), (0, 4));

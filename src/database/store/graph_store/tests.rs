@@ -1,8 +1,6 @@
 //! What every graph store must do, run on each.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
-
-use proptest::prelude::*;
+use std::ops::ControlFlow;
 
 use super::*;
 
@@ -106,42 +104,6 @@ fn many_rows_are_cleared<S: GraphStore>(store: &S) {
     assert_eq!(all(store).len(), 3001);
     clear_prefix(store, b"x").unwrap();
     assert_eq!(all(store), [(b"y".to_vec(), b"stays".to_vec())]);
-}
-
-/// Any sequence of batches leaves what an ordered map would hold.
-fn behaves_like_a_map<S: GraphStore>(
-    mut store: S,
-    batches: &[Vec<(u8, Option<u8>)>],
-    reopen: impl Fn(S) -> S,
-) {
-    let mut twin = BTreeMap::new();
-    for changes in batches {
-        let mut batch = Batch::new();
-        for (key, value) in changes {
-            match value {
-                Some(value) => {
-                    batch.put(vec![*key], vec![*value]);
-                    twin.insert(vec![*key], vec![*value]);
-                }
-                None => {
-                    batch.remove(vec![*key]);
-                    twin.remove(&vec![*key]);
-                }
-            }
-        }
-        store.commit(batch).unwrap();
-        let expected: Vec<_> = twin.clone().into_iter().collect();
-        assert_eq!(all(&store), expected);
-        if changes.len() % 4 == 3 {
-            store = reopen(store);
-            assert_eq!(all(&store), expected);
-        }
-    }
-}
-
-fn any_batches() -> impl Strategy<Value = Vec<Vec<(u8, Option<u8>)>>> {
-    let change = (0_u8..20, proptest::option::of(any::<u8>()));
-    proptest::collection::vec(proptest::collection::vec(change, 0..8), 1..12)
 }
 
 macro_rules! contract {

@@ -48,7 +48,11 @@ impl Current {
         if !fs::exists(self.path())? {
             let tables = self.directory.join(TABLES_FOLDER);
             let has_tables = fs::exists(&tables)? && fs::read_dir(tables)?.next().is_some();
-            return if has_tables { Err(damaged("nothing says which tables count")) } else { Ok(false) };
+            return if has_tables {
+                Err(damaged("the manifest of its tables is missing"))
+            } else {
+                Ok(false)
+            };
         }
         let found = fs::read(self.path())?;
         match found.first_chunk() {

@@ -154,9 +154,7 @@ impl Store {
             buffer.version = version;
         });
         match lost.len() {
-            0 => tracing::warn!(
-                "nothing is lost of the graph store: the damage was in rows that nobody needed"
-            ),
+            0 => tracing::warn!("nothing is lost of the graph store: the damage was in obsolete rows"),
             lost => tracing::error!(
                 "{lost} groups of the graph store are damaged, and need their state from others"
             ),

@@ -250,16 +250,12 @@ impl WireBody {
                 Delegate::Send { to, chunk } => Self::SendChunk { to: to.0, chunk: WireChunk::of(chunk) },
             },
             Body::TimeoutNow(request) => Self::TimeoutNow { last: request.last.into() },
-            Body::ReadIndex(ReadIndex { question, mode }) => Self::ReadIndex {
-                boot: question.boot.0,
-                number: question.number,
-                by_lease: *mode == ReadMode::Lease,
-            },
-            Body::ReadIndexReply(ReadIndexReply { question, index }) => Self::ReadIndexReply {
-                boot: question.boot.0,
-                number: question.number,
-                index: index.map(Into::into),
-            },
+            Body::ReadIndex(ReadIndex { id, mode }) => {
+                Self::ReadIndex { boot: id.boot.0, number: id.number, by_lease: *mode == ReadMode::Lease }
+            }
+            Body::ReadIndexReply(ReadIndexReply { id, index }) => {
+                Self::ReadIndexReply { boot: id.boot.0, number: id.number, index: index.map(Into::into) }
+            }
         }
     }
 }
@@ -268,7 +264,7 @@ impl WireMessage {
     fn message(self) -> Result<Message, MessageError> {
         let term = Term::from(self.term);
         let ballot = |real| if real { VoteKind::Vote } else { VoteKind::PreVote };
-        let question = |boot, number| ReadIndexId { boot: BootEpoch(boot), number };
+        let id = |boot, number| ReadIndexId { boot: BootEpoch(boot), number };
         let body = match self.body {
             WireBody::RequestVote { real, campaign_term, last, transfer } => Body::RequestVote(RequestVote {
                 ballot: ballot(real),
@@ -334,13 +330,12 @@ impl WireMessage {
             })),
             WireBody::TimeoutNow { last } => Body::TimeoutNow(TimeoutNow { last: last.into() }),
             WireBody::ReadIndex { boot, number, by_lease } => Body::ReadIndex(ReadIndex {
-                question: question(boot, number),
+                id: id(boot, number),
                 mode: if by_lease { ReadMode::Lease } else { ReadMode::Index },
             }),
-            WireBody::ReadIndexReply { boot, number, index } => Body::ReadIndexReply(ReadIndexReply {
-                question: question(boot, number),
-                index: index.map(Into::into),
-            }),
+            WireBody::ReadIndexReply { boot, number, index } => {
+                Body::ReadIndexReply(ReadIndexReply { id: id(boot, number), index: index.map(Into::into) })
+            }
         };
         Ok(Message { from: ReplicaId(self.from), to: ReplicaId(self.to), term, body })
     }

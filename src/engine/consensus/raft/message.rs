@@ -301,7 +301,7 @@ pub struct ReadIndexId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReadIndex {
     /// The request's id.
-    pub question: ReadIndexId,
+    pub id: ReadIndexId,
     /// How the leader may confirm its leadership.
     pub mode: ReadMode,
 }
@@ -310,7 +310,7 @@ pub struct ReadIndex {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReadIndexReply {
     /// The request's id.
-    pub question: ReadIndexId,
+    pub id: ReadIndexId,
     /// The read index, or `None` if the sender is not the leader or has too many reads waiting.
     pub index: Option<Index>,
 }

@@ -94,7 +94,7 @@ impl Replica {
         }
         state.requests += 1;
         let id = ReadIndexId { boot: self.settings.boot, number: state.requests };
-        let request = ReadIndex { question: id, mode: state.mode };
+        let request = ReadIndex { id, mode: state.mode };
         let reads = core::mem::take(&mut state.waiting);
         state.in_flight = Some(InFlight { request, sent_at: now.monotonic, reads });
         self.send_when_term_durable(leader, Body::ReadIndex(request));
@@ -124,8 +124,7 @@ impl Replica {
     pub(super) fn on_read_index_reply(&mut self, now: Now, from: ReplicaId, reply: ReadIndexReply) {
         let from_leader = self.follower_reads.leader.is_some_and(|(leader, _)| leader == from);
         let is_answered = |in_flight: &mut InFlight| {
-            from_leader
-                && (in_flight.request.question == reply.question || mutant!(StaleReadIndexReplyAccepted))
+            from_leader && (in_flight.request.id == reply.id || mutant!(StaleReadIndexReplyAccepted))
         };
         let Some(in_flight) = self.follower_reads.in_flight.take_if(is_answered) else { return };
         for read in in_flight.reads {
@@ -200,13 +199,13 @@ impl Replica {
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Faulted(_) => false,
         };
         if accepts {
-            self.confirm(now, Reader::Follower(from, request.question), request.mode);
+            self.confirm(now, Reader::Follower(from, request.id), request.mode);
         } else {
-            self.send_read_index_reply(from, request.question, None);
+            self.send_read_index_reply(from, request.id, None);
         }
     }
 
     pub(super) fn send_read_index_reply(&mut self, to: ReplicaId, id: ReadIndexId, index: Option<Index>) {
-        self.send_when_term_durable(to, Body::ReadIndexReply(ReadIndexReply { question: id, index }));
+        self.send_when_term_durable(to, Body::ReadIndexReply(ReadIndexReply { id, index }));
     }
 }

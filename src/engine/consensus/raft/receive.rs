@@ -151,7 +151,7 @@ impl Replica {
             | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => {}
             // The request was meant for the leader of an earlier term.
-            Body::ReadIndex(request) => self.send_read_index_reply(from, request.question, None),
+            Body::ReadIndex(request) => self.send_read_index_reply(from, request.id, None),
         }
     }
 

@@ -52,7 +52,7 @@ impl Source for LayoutSource {
             } else if !mutant!(ArchiverSkipsTimestampClose) {
                 // This read waits for all locks.
                 let mut reader = manager.reader_at(&manager.internal_activity(), timestamp);
-                reader.core.ask(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
+                reader.core.fetch(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
             }
             Ok(Tick { timestamp, unix_seconds })
         })

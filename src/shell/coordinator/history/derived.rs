@@ -226,7 +226,7 @@ impl Transaction {
                 let reads = self.core.everywhere(ReadOp::History(HistoryQuery::Versions(entity.identity)));
                 let pages = self
                     .core
-                    .ask(reads.into_iter().map(|read| PartitionRead { limit: 2, ..read }).collect())
+                    .fetch(reads.into_iter().map(|read| PartitionRead { limit: 2, ..read }).collect())
                     .await?;
                 if pages
                     .iter()

@@ -311,7 +311,7 @@ impl TransactionManager {
             // This read waits for all locks in the partition.
             reader
                 .core
-                .ask(vec![PartitionRead::new(partition, ReadOp::History(HistoryQuery::Earliest))])
+                .fetch(vec![PartitionRead::new(partition, ReadOp::History(HistoryQuery::Earliest))])
                 .await?;
         }
         let what = "the erasure is incomplete: transactions keep locking one of the entities";

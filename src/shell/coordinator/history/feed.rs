@@ -55,7 +55,7 @@ impl TransactionManager {
                 self.timestamps.allocate_timestamp(self.router.deadline()).await?,
             );
             let responses =
-                reader.core.ask(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
+                reader.core.fetch(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
             let earliest =
                 responses.iter().filter_map(|response| HistoryQuery::earliest(response.resume.as_deref()?));
             // Collection may reach the horizon at any moment.
@@ -145,10 +145,10 @@ impl FeedReader {
                 }
                 let mut reads = Vec::with_capacity(requests.len());
                 for request in &requests {
-                    let read = PartitionRead::new(partition_of(request.partition)?, request.question.clone());
+                    let read = PartitionRead::new(partition_of(request.partition)?, request.read_op.clone());
                     reads.push(PartitionRead { after: request.after.clone(), limit: request.limit, ..read });
                 }
-                for (request, response) in requests.into_iter().zip(self.reader.core.ask(reads).await?) {
+                for (request, response) in requests.into_iter().zip(self.reader.core.fetch(reads).await?) {
                     self.feed.on_response(request, response)?;
                 }
                 self.memory = self.reader.core.page_memory();

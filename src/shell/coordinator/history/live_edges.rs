@@ -78,7 +78,7 @@ impl Transaction {
             PartitionRead::new(*partition, ReadOp::History(HistoryQuery::Generations(ends.clone())))
         };
         let (responses, mut ended) =
-            (self.core.ask(chunks.iter().map(read).collect()).await?, BTreeMap::new());
+            (self.core.fetch(chunks.iter().map(read).collect()).await?, BTreeMap::new());
         for ((_, ends), response) in chunks.iter().zip(responses) {
             for node in response.found {
                 ended.extend(

@@ -73,7 +73,7 @@ impl Transaction {
     async fn read_to_end(&mut self, mut requests: Vec<PartitionRead>) -> Result<Vec<Found>, ClusterError> {
         let (mut found, mut memory) = (Vec::new(), self.core.page_memory());
         while !requests.is_empty() {
-            let responses = self.core.ask(requests.clone()).await?;
+            let responses = self.core.fetch(requests.clone()).await?;
             memory.add_answers(&responses)?;
             for (request, response) in std::mem::take(&mut requests).into_iter().zip(responses) {
                 found.extend(response.found);
@@ -110,7 +110,7 @@ impl Transaction {
         };
         let mut found = Vec::new();
         for ((_, chunk), response) in
-            chunks.iter().zip(self.core.ask(chunks.iter().map(read).collect()).await?)
+            chunks.iter().zip(self.core.fetch(chunks.iter().map(read).collect()).await?)
         {
             found.extend(
                 response

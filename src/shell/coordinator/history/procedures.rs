@@ -164,7 +164,7 @@ impl Transaction {
         );
         let mut reader = self.manager.reader_at(&self.activity, self.core.timestamp());
         for partitions in [vec![likeliest], others] {
-            let responses = reader.core.ask(partitions.iter().copied().map(read).collect()).await?;
+            let responses = reader.core.fetch(partitions.iter().copied().map(read).collect()).await?;
             let mut responses = partitions.into_iter().zip(responses);
             let Some((partition, response)) = responses.find(|(_, response)| !response.found.is_empty())
             else {

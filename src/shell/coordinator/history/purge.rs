@@ -101,7 +101,7 @@ impl TransactionManager {
         };
         let (mut requests, mut is_done) = (Vec::from_iter(self.router.partitions().map(read)), true);
         while !requests.is_empty() {
-            let responses = reader.core.ask(requests.clone()).await?;
+            let responses = reader.core.fetch(requests.clone()).await?;
             for (request, response) in std::mem::take(&mut requests).into_iter().zip(responses) {
                 if !response.found.is_empty() && !mutant!(TombstonePurgeLeavesEdges) {
                     let entry = purge.edges_entry(&response.found, reader.core.timestamp());

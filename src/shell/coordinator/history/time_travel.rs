@@ -61,7 +61,7 @@ impl TransactionManager {
             };
             let limit = limit.clamp(1, ANSWER_ENTITIES_MAX as u32);
             let read = PartitionRead { after, limit, ..PartitionRead::new(partition, op) };
-            let mut page = reader.core.ask(vec![read]).await?.pop().unwrap_or_default();
+            let mut page = reader.core.fetch(vec![read]).await?.pop().unwrap_or_default();
             let resume = page.resume.take();
             Ok((
                 if kind == Kind::Node {

@@ -470,8 +470,8 @@ async fn read(
     admitted: &mut GroupMap<Index>,
     known: Option<&Projection>,
 ) -> Result<Batch, ClusterError> {
-    let read = |Request { partition, question, after, limit }: &Request| {
-        let read = PartitionRead::new(partition_of(*partition)?, Arc::clone(question));
+    let read = |Request { partition, read_op, after, limit }: &Request| {
+        let read = PartitionRead::new(partition_of(*partition)?, Arc::clone(read_op));
         Ok(PartitionRead { after: after.clone(), limit: *limit, ..read })
     };
     let reads: Vec<_> = requests.iter().map(read).collect::<Result<_, ClusterError>>()?;

@@ -21,7 +21,7 @@ pub(crate) struct FanOut {
     timestamp: Timestamp,
     wants_blocks: bool,
     window: Option<LeaderWindow>,
-    question: Arc<ReadOp>,
+    read_op: Arc<ReadOp>,
     limit: u32,
     ignored: Vec<Attempt>,
     /// Each with the reader's admission index.
@@ -46,7 +46,7 @@ impl FanOut {
     pub(super) fn of(reads: &[AdmittedRead], options: ReadOptions) -> Option<Self> {
         let first = reads.first().filter(|first| is_selective(first) && !options.reads_dropped)?;
         let is_alike = |AdmittedRead { ask, ignored, .. }: &AdmittedRead| {
-            Arc::ptr_eq(&ask.question, &first.ask.question)
+            Arc::ptr_eq(&ask.read_op, &first.ask.read_op)
                 && (&ask.after, &ask.until, ask.limit, ignored)
                     == (&None, &None, first.ask.limit, &first.ignored)
         };
@@ -54,7 +54,7 @@ impl FanOut {
             timestamp: options.timestamp,
             wants_blocks: options.wants_blocks,
             window: options.window,
-            question: Arc::clone(&first.ask.question),
+            read_op: Arc::clone(&first.ask.read_op),
             limit: first.ask.limit,
             ignored: first.ignored.clone(),
             partitions: reads.iter().map(|read| (read.ask.partition.0, read.admitted)).collect(),
@@ -101,10 +101,10 @@ impl ReadService {
         request: FanOut,
         memory: &ResponseMemory,
     ) -> Result<Vec<FanOutAnswer>, ClusterError> {
-        let FanOut { timestamp, wants_blocks, window, question, limit, ignored, partitions } = request;
+        let FanOut { timestamp, wants_blocks, window, read_op, limit, ignored, partitions } = request;
         self.window.observe(window);
         let read = |(partition, admitted)| {
-            let ask = PartitionRead::new(self.router.checked_partition(partition)?, Arc::clone(&question));
+            let ask = PartitionRead::new(self.router.checked_partition(partition)?, Arc::clone(&read_op));
             Ok(AdmittedRead { ask: PartitionRead { limit, ..ask }, admitted, ignored: ignored.clone() })
         };
         let reads = partitions.into_iter().map(read).collect::<Result<_, ClusterError>>()?;

@@ -80,7 +80,10 @@ impl ReadService {
         remote: &RemoteRequest,
         within: Duration,
     ) -> Option<T> {
-        let request = v1::LookRequest { errand: encoded(remote).into(), ..v1::LookRequest::default() };
+        let request = v1::SnapshotReadRequest {
+            remote_request: encoded(remote).into(),
+            ..v1::SnapshotReadRequest::default()
+        };
         let size = match remote {
             RemoteRequest::Lock(_) => ResponseSize::Small,
             _ => ResponseSize::Any,
@@ -88,7 +91,7 @@ impl ReadService {
         let answers = self.request(peer, request, size, self.window.get(), within).await;
         let answers =
             answers.inspect_err(|error| tracing::debug!(peer = peer.0, %error, "a request failed")).ok()?;
-        postcard::from_bytes(&answers.first()?.looked).ok()
+        postcard::from_bytes(&answers.first()?.response_bytes).ok()
     }
 }
 

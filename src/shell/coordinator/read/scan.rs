@@ -32,7 +32,7 @@ impl Scan {
         Self { labels: labels.iter().map(ToString::to_string).collect(), is_kept: false }
     }
 
-    fn question(&self) -> Arc<ReadOp> {
+    fn read_op(&self) -> Arc<ReadOp> {
         Arc::new(ReadOp::NodesLike(vec![Filter { labels: self.labels.clone(), equal: Vec::new() }]))
     }
 }
@@ -93,10 +93,10 @@ impl Transaction {
         pages.extend(manager.pages(&scan, &own[pages.len()..], fragment, view, &mut memory).await?);
         let (nodes, mut read) = together(own, pages);
         read.extend(applied);
-        let question = scan.question();
+        let read_op = scan.read_op();
         let page = |(part, end): &Read| PartitionRead {
             until: Some(end.clone().map_or(Until::End, Until::Place)),
-            ..part.ask(&question)
+            ..part.fetch(&read_op)
         };
         self.core.record_pushed_down(read.iter().map(page), is_remote);
         Ok(Scanned { rows, nodes, resume: rest.into_resume(read) })
@@ -113,8 +113,8 @@ impl TransactionManager {
         view: View<'_>,
         memory: &mut Reservation,
     ) -> Result<Vec<NodePage>, ClusterError> {
-        let question = scan.question();
-        let requests: Vec<_> = parts.iter().map(|part| part.ask(&question)).collect();
+        let read_op = scan.read_op();
+        let requests: Vec<_> = parts.iter().map(|part| part.fetch(&read_op)).collect();
         let blocks = Blocks::unless(fragment.properties().is_some_and(<[_]>::is_empty));
         pages_of(self, self.read(&requests, view, blocks).await?, fragment.properties(), memory).await
     }

@@ -108,14 +108,14 @@ impl Codec {
         admitted_read: AdmittedRead,
         timestamp: Timestamp,
     ) -> Result<Vec<u8>, SerializerError<Infallible, Infallible>> {
-        let AdmittedRead { ask: PartitionRead { question, after, until, limit, .. }, admitted, ignored } =
+        let AdmittedRead { ask: PartitionRead { read_op, after, until, limit, .. }, admitted, ignored } =
             admitted_read;
-        let known = self.last.take().filter(|(last, _)| Arc::ptr_eq(last, &question));
-        let bytes = known.map_or_else(|| postcard::to_vec(&*question), |(_, bytes)| Ok(bytes))?;
+        let known = self.last.take().filter(|(last, _)| Arc::ptr_eq(last, &read_op));
+        let bytes = known.map_or_else(|| postcard::to_vec(&*read_op), |(_, bytes)| Ok(bytes))?;
         let mut encoded =
             postcard::serialize_with_flavor(&(timestamp, admitted), Vec::with_capacity(bytes.len() + 32))?;
         encoded.extend_from_slice(&bytes);
-        self.last = Some((question, bytes));
+        self.last = Some((read_op, bytes));
         postcard::serialize_with_flavor(&(after, until, limit, ignored), encoded)
     }
 
@@ -125,19 +125,19 @@ impl Codec {
         encoded: &[u8],
     ) -> Result<(Timestamp, AdmittedRead), DeserializerError<UnexpectedEnd, Infallible>> {
         let ((timestamp, admitted), rest) = postcard::take_from_bytes(encoded)?;
-        let (question, bytes) = match self.last.take().filter(|(_, bytes)| rest.starts_with(bytes)) {
+        let (read_op, bytes) = match self.last.take().filter(|(_, bytes)| rest.starts_with(bytes)) {
             Some(known) => known,
             None => {
-                let (question, behind) = postcard::take_from_bytes(rest)?;
-                (Arc::new(question), rest[..rest.len() - behind.len()].to_vec())
+                let (read_op, behind) = postcard::take_from_bytes(rest)?;
+                (Arc::new(read_op), rest[..rest.len() - behind.len()].to_vec())
             }
         };
         let (after, until, limit, ignored) = postcard::from_bytes(&rest[bytes.len()..])?;
-        self.last = Some((Arc::clone(&question), bytes));
+        self.last = Some((Arc::clone(&read_op), bytes));
         Ok((
             timestamp,
             AdmittedRead {
-                ask: PartitionRead { partition, question, after, until, limit },
+                ask: PartitionRead { partition, read_op, after, until, limit },
                 admitted,
                 ignored,
             },
@@ -147,7 +147,7 @@ impl Codec {
 
 /// An estimate of the rows that the request will read.
 fn estimated_rows(read: &AdmittedRead) -> usize {
-    match &*read.ask.question {
+    match &*read.ask.read_op {
         ReadOp::Record(_) => 1,
         ReadOp::NumericIds(query) => query.rows(),
         ReadOp::Conflicts(query) if read.ask.after.is_none() => 4 + query.reads.predicates.len() / 16,
@@ -166,15 +166,15 @@ fn estimated_rows(read: &AdmittedRead) -> usize {
 
 /// Whether the response is likely to be small: it is the first page of a search by identity, value or endpoint.
 pub(super) fn is_selective(read: &AdmittedRead) -> bool {
-    let is_hop = matches!(&*read.ask.question, ReadOp::In(ends) if ends.nodes.len() <= RANGE_ROWS);
+    let is_hop = matches!(&*read.ask.read_op, ReadOp::In(ends) if ends.nodes.len() <= RANGE_ROWS);
     read.ask.after.is_none() && (is_hop || estimated_rows(read) <= INLINE_ROWS_MAX)
 }
 
 /// Whether most partitions have no results, which their leaders know from memory.
 fn is_pruned(read: &AdmittedRead) -> bool {
-    match &*read.ask.question {
+    match &*read.ask.read_op {
         ReadOp::NodesLike(filters) => filters.iter().any(|filter| !filter.equal.is_empty()),
-        question => matches!(question, ReadOp::In(_) | ReadOp::Names { .. }),
+        read_op => matches!(read_op, ReadOp::In(_) | ReadOp::Names { .. }),
     }
 }
 
@@ -185,12 +185,12 @@ fn serve_read(
     page_bytes: usize,
     reserve: &dyn Fn(usize) -> Result<(), ClusterError>,
 ) -> Answer {
-    let AdmittedRead { ask: PartitionRead { partition, question, after, until, limit }, admitted, ignored } =
+    let AdmittedRead { ask: PartitionRead { partition, read_op, after, until, limit }, admitted, ignored } =
         read;
     let request = ReadRequest {
         timestamp: options.timestamp,
         admitted,
-        question: &*question,
+        read_op: &*read_op,
         after,
         until,
         limit,
@@ -202,8 +202,11 @@ fn serve_read(
         uncharged.get() < ResponseMemory::QUANTUM
             || reserve(uncharged.take()).map_err(|error| refusal.set(error)).is_ok()
     };
-    let response =
-        reads.look(partition, &request, Quota { page_bytes, wants_blocks: options.wants_blocks, reserve })?;
+    let response = reads.read_snapshot(
+        partition,
+        &request,
+        Quota { page_bytes, wants_blocks: options.wants_blocks, reserve },
+    )?;
     refusal.into_inner().map_or(Ok((admitted, response)), Err)
 }
 
@@ -433,7 +436,7 @@ impl ReadService {
             answers.push(admitted.and_then(|admitted| {
                 if reads.finds_nothing(
                     admitted_read.ask.partition,
-                    &admitted_read.ask.question,
+                    &admitted_read.ask.read_op,
                     options.timestamp,
                 ) {
                     return Ok((admitted, ReadResponse::default()));
@@ -448,7 +451,7 @@ impl ReadService {
         let is_short = open.iter().map(|(_, admitted_read)| estimated_rows(admitted_read)).sum::<usize>()
             <= INLINE_ROWS_MAX
             && !open.iter().any(|(_, admitted_read)| {
-                reads.may_scan_long(admitted_read.ask.partition, Some(&admitted_read.ask.question))
+                reads.may_scan_long(admitted_read.ask.partition, Some(&admitted_read.ask.read_op))
             });
         if is_short {
             // Few rows can still be large: then the rest is read on other threads.
@@ -526,10 +529,10 @@ impl ReadService {
         let (mut response, mut batch) = (Vec::with_capacity(batch.len()), batch.into_iter());
         let mut codec = Codec::default();
         while batch.len() > 0 {
-            let mut request = v1::LookRequest {
+            let mut request = v1::SnapshotReadRequest {
                 without_blocks: !options.wants_blocks,
                 reads_dropped: options.reads_dropped,
-                ..v1::LookRequest::default()
+                ..v1::SnapshotReadRequest::default()
             };
             let (mut bytes, mut size) = (0, ResponseSize::Small);
             while bytes < GRPC_MESSAGE_BYTES_MAX / 4
@@ -542,12 +545,12 @@ impl ReadService {
                 let encoded =
                     codec.write(admitted_read, options.timestamp).expect("plain data always encodes");
                 bytes += encoded.len();
-                request.looks.push(v1::PartitionLook { partition, look: encoded.into() });
+                request.reads.push(v1::PartitionReadRequest { partition, request: encoded.into() });
             }
-            let count = request.looks.len();
+            let count = request.reads.len();
             match self.request(peer, request, size, options.window, self.router.deadline).await {
                 Ok(answers) if answers.len() == count => {
-                    let bytes: usize = answers.iter().map(|answer| answer.looked.len()).sum();
+                    let bytes: usize = answers.iter().map(|answer| answer.response_bytes.len()).sum();
                     let decode = move || answers.iter().map(read_answer).collect();
                     let decoded = async {
                         memory.hold(2 * bytes)?;
@@ -573,16 +576,16 @@ impl ReadService {
     pub(crate) async fn request(
         &self,
         peer: PeerId,
-        request: v1::LookRequest,
+        request: v1::SnapshotReadRequest,
         size: ResponseSize,
         window: Option<LeaderWindow>,
         within: Duration,
-    ) -> Result<Vec<v1::LookAnswer>, ClusterError> {
+    ) -> Result<Vec<v1::SnapshotReadResult>, ClusterError> {
         if size == ResponseSize::Small && request.encoded_len() <= calls::REQUEST_BYTES_MAX {
             let call = || Call::Read { window, request: request.encode_to_vec() };
             match self.router.unless_silent(peer, calls::send(&self.router, peer, call, within)).await? {
                 Some(Reply::Read(response)) => {
-                    let response = v1::LookResponse::decode(bytes::Bytes::from(response));
+                    let response = v1::SnapshotReadResponse::decode(bytes::Bytes::from(response));
                     return Ok(response.map_err(|_| calls::unreadable())?.answers);
                 }
                 Some(_) => return Err(calls::unreadable()),
@@ -605,15 +608,15 @@ impl ReadService {
     /// Serves the reads of another node.
     pub(crate) async fn serve_batch(
         &self,
-        request: v1::LookRequest,
+        request: v1::SnapshotReadRequest,
         window: Option<LeaderWindow>,
         memory: &ResponseMemory,
-    ) -> Result<v1::LookResponse, ClusterError> {
+    ) -> Result<v1::SnapshotReadResponse, ClusterError> {
         self.window.observe(window);
-        let (mut batch, mut timestamp) = (Vec::with_capacity(request.looks.len()), None);
+        let (mut batch, mut timestamp) = (Vec::with_capacity(request.reads.len()), None);
         let mut codec = Codec::default();
-        for encoded in request.looks {
-            let read = codec.read(self.router.checked_partition(encoded.partition)?, &encoded.look).ok();
+        for encoded in request.reads {
+            let read = codec.read(self.router.checked_partition(encoded.partition)?, &encoded.request).ok();
             let read = read.filter(|(own, _)| timestamp.get_or_insert(*own) == own);
             batch.push(
                 read.ok_or_else(|| errors::malformed("a read request of a transaction cannot be read"))?.1,
@@ -641,36 +644,36 @@ impl ReadService {
                     "the answers are too large for one message",
                 )),
             });
-            bytes += answer.looked.len();
+            bytes += answer.response_bytes.len();
             answer
         });
-        Ok(v1::LookResponse {
+        Ok(v1::SnapshotReadResponse {
             answers: step(&self.scheduler, size > LARGE_ENCODED_BYTES, || answers.collect()).await?,
         })
     }
 }
 
-pub(crate) fn write_answer(response: Answer) -> v1::LookAnswer {
+pub(crate) fn write_answer(response: Answer) -> v1::SnapshotReadResult {
     match response {
-        Ok((index, response)) => v1::LookAnswer {
-            looked: response
+        Ok((index, response)) => v1::SnapshotReadResult {
+            response_bytes: response
                 .append_ids(postcard::to_vec(&(index.0, &response)).expect("plain data always encodes"))
                 .into(),
-            ..v1::LookAnswer::default()
+            ..v1::SnapshotReadResult::default()
         },
-        Err(error) => v1::LookAnswer {
+        Err(error) => v1::SnapshotReadResult {
             error_code: error.code().to_string(),
             error_message: error.to_string(),
-            ..v1::LookAnswer::default()
+            ..v1::SnapshotReadResult::default()
         },
     }
 }
 
-pub(crate) fn read_answer(answer: &v1::LookAnswer) -> Answer {
+pub(crate) fn read_answer(answer: &v1::SnapshotReadResult) -> Answer {
     if !answer.error_code.is_empty() {
         return Err(ClusterError::from_wire(&answer.error_code, &answer.error_message));
     }
-    postcard::take_from_bytes::<(u64, ReadResponse)>(&answer.looked)
+    postcard::take_from_bytes::<(u64, ReadResponse)>(&answer.response_bytes)
         .ok()
         .and_then(|((index, response), rest)| Some((Index(index), response.with_ids(rest)?)))
         .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "an answer to a transaction cannot be read"))
@@ -687,7 +690,7 @@ mod tests {
     fn the_codec_matches_the_encoding_of_read_requests() {
         let [a, b] = [1, 2].map(|byte| Arc::new(ReadOp::Nodes(vec![[byte; 32]])));
         let (mut writer, mut reader) = (Codec::default(), Codec::default());
-        for (limit, question) in (1..).zip([&a, &a, &b]) {
+        for (limit, read_op) in (1..).zip([&a, &a, &b]) {
             let (timestamp, admitted, after, until) =
                 (Timestamp(300), Index(4), Some(vec![5]), Some(Until::End));
             let ignored = vec![Attempt { age: timestamp, coordinator: 6, number: 7 }];
@@ -695,11 +698,11 @@ mod tests {
                 after: after.clone(),
                 until: until.clone(),
                 limit,
-                ..PartitionRead::new(PartitionId(0), Arc::clone(question))
+                ..PartitionRead::new(PartitionId(0), Arc::clone(read_op))
             };
             let admitted_read = AdmittedRead { ask, admitted, ignored: ignored.clone() };
             let request =
-                ReadRequest { timestamp, admitted, question: &**question, after, until, limit, ignored };
+                ReadRequest { timestamp, admitted, read_op: &**read_op, after, until, limit, ignored };
             let bytes = writer.write(admitted_read.clone(), timestamp).unwrap();
             assert_eq!(bytes, postcard::to_vec(&request).unwrap());
             assert_eq!(reader.read(PartitionId(0), &bytes), Ok((timestamp, admitted_read)));

@@ -133,10 +133,8 @@ impl TransactionManager {
                 message: format!("cannot create {}", error.what()),
             },
             _ => {
-                let what = format!(
-                    "the change is begun, and the cluster goes on with it when it can: {}",
-                    error.what()
-                );
+                let what =
+                    format!("the change has begun, and the cluster resumes it when it can: {}", error.what());
                 failure(ClusterError::new(ErrorCode::UnknownOutcome, what))
             }
         })
@@ -219,7 +217,7 @@ impl SchemaEnvironment for SchemaDriver<'_> {
 
     async fn admit_everywhere(&self) -> Result<(), ClusterError> {
         let mut reader = Box::pin(self.0.begin()).await?.core;
-        reader.ask(reader.everywhere(ReadOp::Nodes(Vec::new()))).await.map(drop)
+        reader.fetch(reader.everywhere(ReadOp::Nodes(Vec::new()))).await.map(drop)
     }
 
     async fn first_violation(&self, rule: &Rule) -> Result<Option<ClusterError>, ClusterError> {

@@ -104,7 +104,7 @@ impl SearchService {
 }
 
 impl LocalIndex {
-    fn ask_for(&self, timestamp: Timestamp) {
+    fn request(&self, timestamp: Timestamp) {
         self.demand.send_if_modified(|demand| {
             let is_later = timestamp > *demand;
             *demand = timestamp.max(*demand);
@@ -128,7 +128,7 @@ impl LocalIndex {
                 }
                 status.busy_since.unwrap_or(began).min(began) + wait
             };
-            self.ask_for(snapshot.timestamp());
+            self.request(snapshot.timestamp());
             timeout(left(until), status.changed()).await.ok()?.ok()?;
         }
     }
@@ -182,7 +182,7 @@ impl Transaction {
             status.is_unavailable || has_reached && !status.is_linking
         };
         for local in Vec::from_iter(indexes.iter().filter_map(|index| self.manager.local_index(index))) {
-            local.ask_for(timestamp);
+            local.request(timestamp);
             drop(local.status.subscribe().wait_for(is_over).await);
         }
     }

@@ -69,7 +69,7 @@ async fn answer(
         *oracle = Some((term, Oracle::new(Index::ZERO, bound!(SHARE, 100_000))));
     }
     let (_, oracle) = oracle.as_mut()?;
-    waiters.for_each(|waiter| oracle.ask(waiter));
+    waiters.for_each(|waiter| oracle.enqueue(waiter));
     if !oracle.begin_round() {
         return Some(());
     }

@@ -280,7 +280,11 @@ fn ingested_tables_have_the_rows_of_an_import() {
         let (dir, imported) = (old.save(cut), MemoryStore::new());
         let manifest = Manifest::read(dir.path()).unwrap();
         let backup = Backup::check(dir.path(), &manifest, &|| ()).unwrap();
-        backup.partitions().for_each(|partition| backup.import(&imported, partition).unwrap());
+        for (partition, saved) in backup.partitions().zip(&backup.positions) {
+            backup.import(&imported, partition).unwrap();
+            activation::activate(&imported, partition, *saved, FeatureLevel::CURRENT, &Default::default())
+                .unwrap();
+        }
         let mut ingested = rows_of(&try_restore(dir.path(), None).unwrap().0.store);
         ingested.retain(|key, _| !key.starts_with(&kotoba_graph::group_prefix(GroupId::META)));
         assert!(ingested == rows_of(&imported), "at {cut:?}");
@@ -306,7 +310,10 @@ fn a_written_snapshot_has_the_bytes_of_an_export_and_bad_blocks_are_refused() {
     };
     let backup = backup_of_block(node, &block, Index(1));
     let written = std::fs::read(backup.path().join(file_name(PartitionId(0)))).unwrap();
-    assert!(try_restore(backup.path(), None).unwrap().0.export(PartitionId(0)) == written);
+    let (manifest, store) = (Manifest::read(backup.path()).unwrap(), MemoryStore::new());
+    Backup::check(backup.path(), &manifest, &|| ()).unwrap().import(&store, PartitionId(0)).unwrap();
+    assert!(Graph { store, machines: Vec::new() }.export(PartitionId(0)) == written);
+    try_restore(backup.path(), None).unwrap();
 
     for backup in [backup_of_block(Cid::of(b"?"), b"?", Index(1)), backup_of_block(node, &block, Index(2))] {
         let refusal = try_restore(backup.path(), None).err().expect("it is refused");

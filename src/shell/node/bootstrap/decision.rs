@@ -184,7 +184,8 @@ pub(crate) fn decide(own: &LocalNode, plan: &Plan, answers: &BTreeMap<String, An
             return Decision::Refuse(Reason::new(ErrorCode::Configuration, what));
         }
         0 if plan.is_tie_breaker => {
-            let what = "none of the peers answers from a cluster, and a tie-breaker begins none: start them without its address";
+            let what =
+                "no peer is in a cluster, and a tie-breaker founds none: start them without its address";
             return Decision::Wait(vec![Reason::new(ErrorCode::PeersDown, what)]);
         }
         0 if plan.is_claimed => {
@@ -244,9 +245,9 @@ fn accept(
         }
         Some(Answer::Refused(reason)) => return Err(reason.clone()),
         Some(Answer::Silent(why)) => {
-            return Err(Reason::new(ErrorCode::PeersDown, format!("nobody answers at {address} ({why})")));
+            return Err(Reason::new(ErrorCode::PeersDown, format!("no node answers at {address} ({why})")));
         }
-        None => return Err(Reason::new(ErrorCode::PeersDown, format!("nobody was asked at {address}"))),
+        None => return Err(Reason::new(ErrorCode::PeersDown, format!("{address} was not contacted"))),
     };
     let node = &hello.node_id;
     let differs = |what: String| Err(Reason::new(ErrorCode::BootstrapMismatch, what));
@@ -258,7 +259,7 @@ fn accept(
         return Err(Reason::new(ErrorCode::NodeIdMismatch, what));
     }
     if hello.address != address {
-        return differs(format!("node {node} at {address} says it is reached at {}", hello.address));
+        return differs(format!("node {node} at {address} advertises the address {}", hello.address));
     }
     if hello.addresses != plan.addresses() {
         return differs(format!(

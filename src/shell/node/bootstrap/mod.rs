@@ -209,7 +209,7 @@ async fn enter(
                 return Ok(Outcome::Founded);
             }
             Decision::Join(genesis) => {
-                match ask_to_join(&own, plan, &genesis, hello, connector, &mut admin).await {
+                match request_join(&own, plan, &genesis, hello, connector, &mut admin).await {
                     Ok((peer, meta_state)) => {
                         identity.join(genesis, peer, meta_state)?;
                         return Ok(Outcome::Joined);
@@ -295,12 +295,12 @@ async fn handshake(channel: Signed, hello: v1::Hello, rpc_timeout: Duration, sec
             }
             None => Answer::Silent(transport_error_chain(&status, secure)),
         },
-        Err(_) => Answer::Silent("it takes too long".into()),
+        Err(_) => Answer::Silent("the request timed out".into()),
     }
 }
 
 /// Asks each member in turn to admit this node under a new peer id. Any of them forwards the request to the meta group's leader.
-async fn ask_to_join(
+async fn request_join(
     own: &LocalNode,
     plan: &Plan,
     genesis: &Genesis,
@@ -318,7 +318,7 @@ async fn ask_to_join(
     for address in addresses {
         let has_failed_with =
             |answer: &Result<_, Reason>, code| answer.as_ref().is_err_and(|why| why.code == code);
-        let mut answer = ask_member(own, plan, cluster_id, hello, address, connector).await;
+        let mut answer = request_join_at(own, plan, cluster_id, hello, address, connector).await;
         if has_failed_with(&answer, ErrorCode::PermissionDenied)
             && let Some(credentials) = admin.clone()
         {
@@ -326,7 +326,7 @@ async fn ask_to_join(
                 signature: connector.signature.clone().with_user(credentials),
                 ..connector.clone()
             };
-            answer = ask_member(own, plan, cluster_id, hello, address, &as_admin).await;
+            answer = request_join_at(own, plan, cluster_id, hello, address, &as_admin).await;
             // The file's password may be outdated, and each attempt costs the member a password hash.
             admin.take_if(|_| has_failed_with(&answer, ErrorCode::Unauthenticated));
         }
@@ -343,7 +343,7 @@ async fn ask_to_join(
     Err(last)
 }
 
-async fn ask_member(
+async fn request_join_at(
     own: &LocalNode,
     plan: &Plan,
     cluster_id: ClusterId,
@@ -352,7 +352,7 @@ async fn ask_member(
     connector: &Connector,
 ) -> Result<(PeerId, Vec<u8>), Reason> {
     let refused = |code, why: &str| {
-        Reason::new(code, format!("the cluster does not let node {} in at {address}: {why}", own.node_id))
+        Reason::new(code, format!("the cluster does not admit node {} at {address}: {why}", own.node_id))
     };
     let channel = connector.channel(address).map_err(|why| refused(ErrorCode::Network, &why))?;
     let answer =
@@ -373,7 +373,7 @@ async fn ask_member(
     let response = match timeout(rpc_timeout, client.join_cluster(request)).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return Err(join_failure(&status, |code, why| refused(code, why))),
-        Err(_) => return Err(refused(ErrorCode::Unavailable, "it takes too long")),
+        Err(_) => return Err(refused(ErrorCode::Unavailable, "the request timed out")),
     };
     let state = MetaGroup::decode(&response.meta_state)
         .map_err(|error| refused(ErrorCode::Internal, &error.to_string()))?

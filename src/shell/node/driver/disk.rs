@@ -51,7 +51,7 @@ impl<V: Send + 'static> Driver<V> {
     fn use_reserve(&mut self, is_needed: bool) {
         if is_needed && !self.full.uses_reserve {
             tracing::warn!(
-                "too few other disks have room: the node goes on from its reserve, for reads, backups, retention and new members"
+                "too few other disks have room: the node uses its reserve, for reads, backups, retention and new members"
             );
         }
         self.full.uses_reserve = is_needed;

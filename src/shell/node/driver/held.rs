@@ -189,7 +189,7 @@ fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), Stor
     }
     if graph::migrate::has_legacy_layout(store, group)? {
         // The state is unreadable, and would look empty.
-        return Err(StoreError::Damaged("its state of release 0.1 cannot be brought into today's order"));
+        return Err(StoreError::Damaged("its state of release 0.1 cannot be migrated"));
     }
     Ok(())
 }

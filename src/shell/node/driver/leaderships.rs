@@ -87,7 +87,7 @@ impl<V: Send + 'static> Driver<V> {
             groups.filter_map(|group| Some((*group, self.transfer_target(*group, now, stable)?)))
         };
         for (group, to) in Vec::from_iter(of(true).take(1).chain(of(false).take(DATABASE_TRANSFERS))) {
-            tracing::info!(%group, %to, "handing leadership over to the one who should have it");
+            tracing::info!(%group, %to, "transferring leadership to the preferred leader");
             self.step_group(group, Input::TransferLeadership(Some(to)));
             let begins = self
                 .replicas

@@ -26,7 +26,7 @@ pub fn of_request(error: RequestError, partition: PartitionId) -> ClusterError {
             (ErrorCode::Unavailable, format!("the members of {place} cannot be changed now ({reason:?})"))
         }
         RequestError::Refused(Refusal::NoSuccessor) => {
-            (ErrorCode::Unavailable, format!("nobody else can lead {place} now"))
+            (ErrorCode::Unavailable, format!("no other node can lead {place} now"))
         }
         RequestError::Refused(Refusal::Faulted) => {
             (ErrorCode::Unavailable, format!("this node's replica of {place} is faulted"))

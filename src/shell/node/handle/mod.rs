@@ -341,7 +341,7 @@ impl NodeHandle {
     }
 
     /// Sends a command whose reply is a boolean.
-    pub async fn ask(
+    pub async fn request(
         &self,
         command: impl FnOnce(oneshot::Sender<bool>) -> Command,
     ) -> Result<bool, RequestError> {

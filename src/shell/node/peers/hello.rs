@@ -188,7 +188,7 @@ pub(crate) enum HelloError {
     #[error("its cluster is too new: {0}")]
     Level(UnknownLevel),
     /// A part is missing or malformed.
-    #[error("its introduction is not well formed: {0}")]
+    #[error("its handshake is malformed: {0}")]
     Malformed(&'static str),
 }
 
@@ -364,7 +364,7 @@ impl GoneReason {
             ),
             Self::Removed => (ErrorCode::Removed, format!("node {node} has left the cluster")),
         };
-        ClusterError::new(code, format!("{what}, says {says}"))
+        ClusterError::new(code, format!("{what}, according to {says}"))
     }
 }
 
@@ -435,24 +435,24 @@ pub(crate) fn recognise<'a>(
             return Err(HelloRefusal::new(code, format!("{named} is peer {}, {why}", hello.peer)));
         }
         Known::Gone(_) => {
-            let what = format!("{named} says it is peer {}, which had another data directory", hello.peer);
+            let what = format!("{named} claims to be peer {}, which had another data directory", hello.peer);
             return Err(HelloRefusal::new(ErrorCode::NodeIdMismatch, what));
         }
         Known::Nothing => {
-            let what = format!("{named} says it is peer {}, which is not known here yet", hello.peer);
+            let what = format!("{named} claims to be peer {}, which is not known here yet", hello.peer);
             return Err(HelloRefusal::new(ErrorCode::Unavailable, what));
         }
     };
     if record.node_id.0 != hello.node_id || record.incarnation != incarnation {
         let what = format!(
-            "{named} with data directory {incarnation} says it is peer {}, which is node {} with {}",
+            "{named} with data directory {incarnation} claims to be peer {}, which is node {} with {}",
             hello.peer, record.node_id, record.incarnation
         );
         return Err(HelloRefusal::new(ErrorCode::NodeIdMismatch, what));
     }
     // A copy of a data directory from before the level was raised may still be opened by an older program.
     if FeatureLevel::common(hello.feature_level) < level {
-        let what = format!("{named} cannot do feature level {level}, which the cluster has");
+        let what = format!("{named} does not support feature level {level}, which the cluster has");
         return Err(HelloRefusal::new(ErrorCode::ProtocolVersion, what));
     }
     Ok(record)

@@ -104,10 +104,10 @@ impl PeerService for PeerServer {
         let mut inbound = request.into_inner();
         let first = timeout(HELLO_TIMEOUT, inbound.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("the node does not introduce itself"))??;
+            .map_err(|_| Status::deadline_exceeded("the node sends no handshake"))??;
         let hello = first
             .and_then(|frame| frame.hello)
-            .ok_or_else(|| Status::invalid_argument("the first frame of a stream introduces its node"))?;
+            .ok_or_else(|| Status::invalid_argument("the first frame of a stream must be a handshake"))?;
         let member = peers.admit(&hello).map_err(|refusal| refusal.status())?;
         let queue = Arc::clone(&member.queue);
         let connection = queue.begin();

@@ -123,7 +123,7 @@ struct Inner {
     /// Limits the rate of snapshots to all peers together.
     pacer: Pacer,
     /// The fatal error once a peer reports that this node is no longer a member.
-    ousted: watch::Sender<Option<ClusterError>>,
+    evicted: watch::Sender<Option<ClusterError>>,
     /// The runtime of the connections. Senders may be outside it.
     runtime: Handle,
     /// A permit for each connection that this node relays.
@@ -237,7 +237,7 @@ impl Peers {
             gossip_state: OnceLock::new(),
             counters: Counters::default(),
             refusals: Mutex::default(),
-            ousted: watch::Sender::new(None),
+            evicted: watch::Sender::new(None),
             runtime: Handle::current(),
             tunnels: Arc::new(Semaphore::new(TUNNELS_MAX)),
             started: Instant::now(),
@@ -567,18 +567,18 @@ impl Peers {
     }
 
     /// Waits until a peer reports that this node's data directory was replaced or removed. Never resolves if the node stops first.
-    pub async fn ousted(&self) -> ClusterError {
-        let mut ousted = self.0.ousted.subscribe();
-        match ousted.wait_for(Option::is_some).await.map(|error| error.clone()) {
+    pub async fn evicted(&self) -> ClusterError {
+        let mut evicted = self.0.evicted.subscribe();
+        match evicted.wait_for(Option::is_some).await.map(|error| error.clone()) {
             Ok(Some(error)) => error,
             Ok(None) | Err(_) => std::future::pending().await,
         }
     }
 
-    fn oust(&self, reason: GoneReason, by: &PeerRecord) {
+    fn evict(&self, reason: GoneReason, by: &PeerRecord) {
         let node = NodeId(self.0.config.hello.current().node_id);
         let error = reason.error(&node, &format!("node {} at {}", by.node_id, by.address));
-        self.0.ousted.send_replace(Some(error));
+        self.0.evicted.send_replace(Some(error));
     }
 
     /// The hello of whichever node is at an address, or `None` without a valid response.

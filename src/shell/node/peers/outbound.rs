@@ -51,7 +51,7 @@ enum Attempt {
     /// One side has refused the other.
     Refused(ClusterError),
     /// The peer reports that this node's data directory is no longer a member.
-    Ousted(GoneReason),
+    Evicted(GoneReason),
 }
 
 impl Attempt {
@@ -60,7 +60,7 @@ impl Attempt {
         let code = status.metadata().get(ERROR_CODE_METADATA).and_then(|code| code.to_str().ok());
         match code.map(|code| ClusterError::from_wire(code, status.message())) {
             Some(error) => match GoneReason::of_code(error.code()) {
-                Some(reason) => Self::Ousted(reason),
+                Some(reason) => Self::Evicted(reason),
                 None => Self::of_refusal(error),
             },
             None if is_tls_failure(status) => {
@@ -142,8 +142,8 @@ pub(super) async fn keep_connected(
                 warn_once(&mut last_warning, &record, reason);
                 jittered(REFUSED_PAUSE)
             }
-            Attempt::Ousted(reason) => {
-                peers.oust(reason, &record);
+            Attempt::Evicted(reason) => {
+                peers.evict(reason, &record);
                 jittered(REFUSED_PAUSE)
             }
         };
@@ -170,7 +170,7 @@ pub(super) async fn watch_address(peers: Peers, record: PeerRecord, queue: Arc<P
         match check_address(&peers, &record).await {
             Attempt::Served | Attempt::Unreachable(_) => {}
             Attempt::Refused(reason) => warn_once(&mut last_warning, &record, reason),
-            Attempt::Ousted(reason) => peers.oust(reason, &record),
+            Attempt::Evicted(reason) => peers.evict(reason, &record),
         }
     }
 }
@@ -198,7 +198,7 @@ pub(super) async fn handshake(
         let mut client = connected.map_err(|error| Status::unavailable(error_chain(&error)))?;
         Ok(client.handshake(hello).await?.into_inner())
     };
-    let late = |_| Status::deadline_exceeded("it does not introduce itself");
+    let late = |_| Status::deadline_exceeded("it sends no handshake");
     timeout(HELLO_TIMEOUT, request).await.map_err(late)?
 }
 
@@ -274,7 +274,7 @@ async fn open<'a>(
     let own = match timeout(HELLO_TIMEOUT, client.handshake(peers.0.config.hello.dialling(record))).await {
         Ok(Ok(other)) => answer(peers, record, address, other.get_ref())?,
         Ok(Err(status)) => return Err(Attempt::of_status(record, &status)),
-        Err(_) => return Err(Attempt::not_reached(record, "it does not introduce itself")),
+        Err(_) => return Err(Attempt::not_reached(record, "it sends no handshake")),
     };
     check_secret(peers, record, &channel).await?;
     let guard = ConnectionGuard { queue, connection: queue.begin() };
@@ -288,10 +288,10 @@ async fn open<'a>(
     let (inbound, first) = match timeout(HELLO_TIMEOUT, exchange).await {
         Ok(Ok(opened)) => opened,
         Ok(Err(status)) => return Err(Attempt::of_status(record, &status)),
-        Err(_) => return Err(Attempt::not_reached(record, "it does not introduce itself")),
+        Err(_) => return Err(Attempt::not_reached(record, "it sends no handshake")),
     };
     let Some(hello) = first.and_then(|frame| frame.hello) else {
-        let what = format!("node {} at {address} does not introduce itself", record.node_id);
+        let what = format!("node {} at {address} sends no handshake", record.node_id);
         return Err(Attempt::Refused(ClusterError::new(ErrorCode::ProtocolVersion, what)));
     };
     match peers.recognise(&hello) {

@@ -70,7 +70,7 @@ mod tests {
     async fn a_transient_refusal_is_logged_when_it_repeats() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         assert!(!refusals.should_log(&refusal(ErrorCode::Unavailable, "n9 is in no cluster yet"), now));
-        let unknown = refusal(ErrorCode::Superseded, "n9 says it is peer 9");
+        let unknown = refusal(ErrorCode::Superseded, "n9 claims to be peer 9");
         assert!(!refusals.should_log(&unknown, now));
         assert!(refusals.should_log(&unknown, now));
         assert!(!refusals.should_log(&unknown, now));

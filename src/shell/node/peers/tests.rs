@@ -460,7 +460,7 @@ async fn a_former_member_is_ousted_whichever_side_dials() {
         };
         let gone = Gone { incarnation: records[replaced].incarnation, reason };
         other.peers.set_members([], BTreeMap::from([(records[replaced].peer, gone)]));
-        let error = timeout(WAIT_TIMEOUT, old.peers.ousted()).await.expect("is told in time");
+        let error = timeout(WAIT_TIMEOUT, old.peers.evicted()).await.expect("is told in time");
         assert_eq!(error.code(), code, "{error}");
     }
 }

@@ -35,7 +35,7 @@ macro_rules! ask {
     ($reads:expr, $partition:expr, $call:ident, $request:expr) => {{
         let (router, request) = (&$reads.router, $request);
         router
-            .ask($partition, |address| {
+            .call_replicas($partition, |address| {
                 let (client, request) = (router.channels.cluster(&address), request.clone());
                 async move {
                     let mut client = client?;

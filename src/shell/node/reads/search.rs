@@ -54,7 +54,7 @@ impl Position {
                     after: Bytes::copy_from_slice(after),
                 })
             }
-            Some(_) | None => Err(errors::malformed("the query's resume is not what an answer said")),
+            Some(_) | None => Err(errors::malformed("the query's cursor is invalid")),
         }
     }
 

@@ -159,7 +159,7 @@ impl Barriers {
                 if self.routing.is_here(group) {
                     self.handle.read(group, mode, goal).await.ok()
                 } else {
-                    self.ask(group, attempt, &mut leaders).await
+                    self.request_read_index(group, attempt, &mut leaders).await
                 }
             };
             if let Ok(Some(index)) = timeout(left(until), request).await {
@@ -178,7 +178,7 @@ impl Barriers {
     }
 
     /// Gets a read index from the presumed leader of a group without a local replica. `None` if that node does not lead or respond.
-    async fn ask(
+    async fn request_read_index(
         self: &Arc<Self>,
         group: GroupId,
         attempt: u32,

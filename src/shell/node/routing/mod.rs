@@ -239,7 +239,7 @@ impl Router {
             options: Some(options),
         };
         let found = self
-            .ask(partition, |address| {
+            .call_replicas(partition, |address| {
                 let (client, request) = (self.channels.reads(&address), request.clone());
                 async move {
                     let mut client = client?;
@@ -262,7 +262,7 @@ impl Router {
     }
 
     /// Tries the partition's replicas, the leader first, until one responds.
-    pub async fn ask<T, F, A>(&self, partition: PartitionId, call_at: F) -> Result<T, ClusterError>
+    pub async fn call_replicas<T, F, A>(&self, partition: PartitionId, call_at: F) -> Result<T, ClusterError>
     where
         F: Fn(String) -> A,
         A: Future<Output = Result<T, ClusterError>>,
@@ -409,7 +409,7 @@ impl Router {
                 ..ReadOptions::default()
             }),
         };
-        self.ask(partition, |address| {
+        self.call_replicas(partition, |address| {
             let (client, request) = (self.channels.cluster(&address), request.clone());
             async move {
                 let mut client = client?;

@@ -88,7 +88,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         limit: usize,
     ) -> Result<LocalPage, ClusterError>;
     /// A transaction's snapshot read.
-    fn look(
+    fn read_snapshot(
         &self,
         partition: PartitionId,
         request: &ReadRequest<&ReadOp>,

@@ -277,7 +277,7 @@ impl SnapshotWorker {
         for kind in ["built", "received"] {
             if let Err(error) = self.remove(&format!("{kind}-{}-", group.0)) {
                 // The files only waste space: their names contain positions, which never recur.
-                tracing::warn!(%group, "snapshots that nobody needs cannot be removed: {error}");
+                tracing::warn!(%group, "obsolete snapshots cannot be removed: {error}");
             }
         }
         self.report(SnapshotEvent::Forgotten(group));
@@ -365,7 +365,7 @@ fn accept(path: &Path, group: GroupId, position: Position) -> Result<(), ImportE
     Ok(())
 }
 
-const OTHER_POSITION: &str = "it is of another position than the leader said";
+const OTHER_POSITION: &str = "its position is not the one that the leader announced";
 
 /// Replaces a group's state with a received snapshot. The file must stay until the store is persisted.
 ///

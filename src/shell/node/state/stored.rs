@@ -200,13 +200,13 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         })
     }
 
-    fn look(
+    fn read_snapshot(
         &self,
         partition: PartitionId,
         request: &ReadRequest<&ReadOp>,
         quota: Quota<'_>,
     ) -> Result<ReadResponse, ClusterError> {
-        self.store.look(self.group(partition), request, quota).map_err(failed(partition))
+        self.store.read_snapshot(self.group(partition), request, quota).map_err(failed(partition))
     }
 
     fn finds_nothing(&self, partition: PartitionId, op: &ReadOp, timestamp: Timestamp) -> bool {

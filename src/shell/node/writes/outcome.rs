@@ -40,7 +40,7 @@ impl Attempt {
     }
 
     pub(super) fn no_leader(partition: PartitionId) -> Self {
-        Self::not_done(ErrorCode::NoLeader, format!("nobody leads partition {} at the moment", partition.0))
+        Self::not_done(ErrorCode::NoLeader, format!("partition {} has no leader at the moment", partition.0))
     }
 
     pub(super) fn not_done(code: ErrorCode, what: impl Into<String>) -> Self {

@@ -131,7 +131,7 @@ impl LocalReads for MockStore {
     ) -> Result<LocalPage, ClusterError> {
         Ok(LocalPage { entities: Vec::new(), marks: BTreeMap::new(), resume: None })
     }
-    fn look(
+    fn read_snapshot(
         &self,
         _: PartitionId,
         _: &ReadRequest<&ReadOp>,
@@ -177,7 +177,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         .collect();
     let shared = Shared::new(
         PeerId(1),
-        kotoba_placement::MetaGroup::new(meta, FeatureLevel::FIRST),
+        kotoba_placement::MetaGroup::new(meta, FeatureLevel::CURRENT),
         Arc::default(),
         Metrics::default(),
     );
@@ -430,7 +430,7 @@ fn requests_for_a_replica_out_of_service_go_to_other_nodes() {
     assert_eq!(routing.route(sound, 0), Route::Here, "other groups are as before");
 }
 
-/// A router at the current feature level that knows the timestamp `known`, and whose partitions write at `written`.
+/// A router that knows the timestamp `known`, and whose partitions write at `written`.
 fn router_with_timestamps(known: u64, written: u64, reads: Arc<MockStore>) -> (Arc<Router>, Proposals) {
     let (router, proposals) = router(Duration::from_secs(20), reads, move |_| {
         let mut applied = applied()?;
@@ -440,7 +440,6 @@ fn router_with_timestamps(known: u64, written: u64, reads: Arc<MockStore>) -> (A
         }
         Ok(applied)
     });
-    router.handle.shared.level.store(kotoba_base::level::FeatureLevel::CURRENT.number(), Ordering::Relaxed);
     router.handle.database.known.store(known, Ordering::Relaxed);
     (router, proposals)
 }

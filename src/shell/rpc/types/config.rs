@@ -60,7 +60,7 @@ impl ClusterConfig {
                 return Err(problem("nodes", format!("{:?} cannot be a node id", id.0)));
             }
             if info.id != *id {
-                return Err(problem("nodes", format!("the entry of {id} says it is {}", info.id)));
+                return Err(problem("nodes", format!("the entry of {id} has the id {}", info.id)));
             }
         }
         Ok(())

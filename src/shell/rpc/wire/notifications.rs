@@ -9,7 +9,7 @@ const WANTED: &str = "kotoba-notifications";
 /// The prefix of such a counter's name. Its value is the notification's position.
 const PREFIX: &str = "notification ";
 
-pub fn ask(metadata: &mut MetadataMap) {
+pub fn request(metadata: &mut MetadataMap) {
     metadata.insert(WANTED, MetadataValue::from_static("on"));
 }
 

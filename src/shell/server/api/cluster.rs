@@ -350,7 +350,9 @@ impl KotobaCluster {
             biased;
             () = services.ready() => Ok(()),
             () = self.until_ended() => {
-                let what = format!("node {} has stopped by itself", self.shared.node_id);
+                let failure = self.running.as_ref().and_then(|running| running.node.failure.get());
+                let cause = failure.map_or("it panicked", String::as_str);
+                let what = format!("node {} has stopped by itself: {cause}", self.shared.node_id);
                 Err(ClusterError::new(ErrorCode::NotRunning, what))
             }
         }

@@ -37,7 +37,7 @@ impl Services {
             return Ok(());
         }
         let what =
-            format!("node {} does not say yet that it is ready for feature level {level}", member.node);
+            format!("node {} has not reported yet that it is ready for feature level {level}", member.node);
         Err(ClusterError::new(ErrorCode::Unavailable, what))
     }
 }

@@ -130,7 +130,7 @@ impl Services {
         Ok(v1::LeaveResponse {})
     }
 
-    pub(super) async fn do_assign_duty(
+    pub(super) async fn do_assign_role(
         &self,
         request: v1::AssignDutyRequest,
         hop: Hop,
@@ -315,8 +315,8 @@ impl Services {
             if began.elapsed() >= QUEUE_DRAIN_TIMEOUT {
                 let why = match reported.queue_fault.as_str() {
                     "" if !is_starting => format!("it has {} writes to deliver", reported.queued),
-                    "" => "it is starting, nobody knows what it has to deliver".to_owned(),
-                    fault => format!("nobody knows what it has to deliver: {fault}"),
+                    "" => "it is starting, so its queued writes are unknown".to_owned(),
+                    fault => format!("its queued writes are unknown: {fault}"),
                 };
                 return refused(format!("{why}; where that may be lost, stop the node first"));
             }
@@ -398,7 +398,7 @@ impl Services {
         match self.member()?.router.routing.route(GroupId::META, 0) {
             Route::Here => Ok(None),
             Route::Peer(peer) if hop == Hop::First => Ok(Some(peer)),
-            Route::Peer(_) | Route::Nobody => Err(unavailable("nobody leads the meta group")),
+            Route::Peer(_) | Route::Nobody => Err(unavailable("the meta group has no leader")),
         }
     }
 

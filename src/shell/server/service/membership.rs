@@ -195,7 +195,7 @@ impl Services {
             return Ok(hello.public_key);
         }
         let what = format!(
-            "node {} cannot join now: it does not answer at {}, where it says it is",
+            "node {} cannot join now: it does not answer at {}, its advertised address",
             joiner.node, joiner.address
         );
         Err(ClusterError::new(ErrorCode::Unavailable, what))

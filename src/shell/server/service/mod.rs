@@ -448,7 +448,7 @@ impl ClusterService for Services {
         request: Request<v1::AssignDutyRequest>,
     ) -> Result<Response<v1::AssignDutyResponse>, Status> {
         let hop = Hop::of(request.metadata());
-        answer(self.do_assign_duty(request.into_inner(), hop).await)
+        answer(self.do_assign_role(request.into_inner(), hop).await)
     }
 
     async fn repair_replica(
@@ -586,7 +586,10 @@ impl TransactionService for Services {
         )
     }
 
-    async fn look(&self, request: Request<v1::LookRequest>) -> Result<Response<v1::LookResponse>, Status> {
+    async fn look(
+        &self,
+        request: Request<v1::SnapshotReadRequest>,
+    ) -> Result<Response<v1::SnapshotReadResponse>, Status> {
         answer(async { self.of(&request).serving()?.transactions.answer(request).await }.await)
     }
 }

@@ -74,7 +74,7 @@ impl Scrubber {
             return Ok(());
         }
         self.wait_for_copies().await;
-        while handle.ask(Command::HasLeftovers).await.map_err(stopping)? {
+        while handle.request(Command::HasLeftovers).await.map_err(stopping)? {
             sleep(PAUSE).await;
         }
         self.catch_up().await?;
@@ -85,7 +85,7 @@ impl Scrubber {
             let (tables, log) = match turn.as_deref() {
                 Some(&request) => (
                     reads.scrub(request)?,
-                    handle.ask(|reply| Command::ScrubLog { request, reply }).await.map_err(stopping)?,
+                    handle.request(|reply| Command::ScrubLog { request, reply }).await.map_err(stopping)?,
                 ),
                 None => (true, true),
             };
@@ -98,7 +98,7 @@ impl Scrubber {
                 ("open transactions", readers.have_ended(listed.elapsed() >= GRACE)),
             ];
             let left = Vec::from_iter(parts.iter().filter(|(_, is_done)| !is_done).map(|(name, _)| *name));
-            if left.is_empty() && handle.ask(Command::ScrubSnapshots).await.map_err(stopping)? {
+            if left.is_empty() && handle.request(Command::ScrubSnapshots).await.map_err(stopping)? {
                 break;
             }
             if reported.elapsed() >= REPORT {

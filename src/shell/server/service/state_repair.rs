@@ -82,7 +82,7 @@ impl Services {
         while is_lost()
             && !router
                 .handle
-                .ask(import)
+                .request(import)
                 .await
                 .map_err(|_| ClusterError::Unavailable("the import has failed".into()))?
         {

@@ -89,7 +89,7 @@ impl Upgrade {
         marked.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
         self.hello.set_data_dir_format(format_of(level));
         tracing::info!(
-            "every member can do feature level {}: no older program opens this data directory from now on",
+            "every member supports feature level {}: no older program opens this data directory from now on",
             level
         );
         Ok(())

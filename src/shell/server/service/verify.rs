@@ -46,7 +46,7 @@ impl Services {
         }
         let request = v1::StartVerifyRequest { forwarded: true, ..request };
         router
-            .ask(partition, |address| {
+            .call_replicas(partition, |address| {
                 let client = router.channels.cluster(&address);
                 async move {
                     let mut client = client?;

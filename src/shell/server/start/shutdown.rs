@@ -43,7 +43,7 @@ impl Assembled {
             Box::pin(databases.flush_archive(limit)).await;
         }
         if timeout(HAND_OVER_MAX, self.handle.hand_over()).await.is_err() {
-            tracing::warn!("nobody has taken over yet what this node led");
+            tracing::warn!("no other node has taken over this node's leaderships yet");
         }
         closing.send_replace(true);
         self.queue.stop().await;

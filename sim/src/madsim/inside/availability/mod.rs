@@ -17,8 +17,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::workload::{History, Workload};
 use super::{
+    auditor::Auditor,
     cluster::{Cluster, Machine},
-    overseer::Overseer,
     regions::Region,
     scenario::{OBSERVER, Run},
     verdict,
@@ -80,7 +80,7 @@ impl Trial {
 pub(super) async fn play(
     trial: Trial,
     cluster: &Arc<Cluster>,
-    overseer: &Overseer,
+    auditor: &Auditor,
     run: &Run,
 ) -> Result<(), Failure> {
     if trial.scenario.fault == Fault::Control(Control::Regions) {
@@ -91,7 +91,7 @@ pub(super) async fn play(
         }
     }
     let (observer, client) = workload::connect(cluster, run, OBSERVER).await;
-    let stage = Stage { trial, cluster, overseer, observer, client };
+    let stage = Stage { trial, cluster, auditor, observer, client };
     stage.observe(async |client| verdict::serves(&client).await).await?;
     stage.observe(async |client| workload::populate(&client).await).await?;
     sleep(WARM_UP).await;
@@ -129,7 +129,7 @@ type Leaders = BTreeMap<GroupId, Vec<u8>>;
 struct Stage<'a> {
     trial: Trial,
     cluster: &'a Arc<Cluster>,
-    overseer: &'a Overseer,
+    auditor: &'a Auditor,
     observer: NodeHandle,
     client: Client,
 }
@@ -145,7 +145,7 @@ impl Stage<'_> {
     }
 
     async fn measure(&self, run: &Run) -> Result<Measurement, Failure> {
-        let member_changes = || self.overseer.counts().get("member-changes").copied().unwrap_or_default();
+        let member_changes = || self.auditor.counts().get("member-changes").copied().unwrap_or_default();
         let workload = Workload::start(self.cluster, run).await;
         let (started, changes_before) = (now(), member_changes());
         sleep(HEALTHY_PERIOD).await;
@@ -171,7 +171,7 @@ impl Stage<'_> {
     }
 
     fn groups_led_by(&self, machine: &Machine) -> Vec<GroupId> {
-        let leaders = self.overseer.leaders().into_iter();
+        let leaders = self.auditor.leaders().into_iter();
         leaders.filter(|(_, leader)| *leader == Some(machine.id)).map(|(group, _)| group).collect()
     }
 

@@ -12,7 +12,7 @@ use kotoba_db_cluster::{
     query::{Map, Value},
 };
 
-use super::super::{clients, cluster::Cluster, dice::Dice, profile::Profile};
+use super::super::{clients, cluster::Cluster, profile::Profile, random::SharedChooser};
 use crate::{
     check::{Check, Violation},
     choice::Topic,
@@ -59,9 +59,9 @@ const PROBES: [Probe; 8] = [
 pub(in super::super) async fn check(
     cluster: &Cluster,
     profile: &Profile,
-    dice: &Dice,
+    random: &SharedChooser,
 ) -> Result<(), Failure> {
-    match find_leak(cluster, profile, dice).await {
+    match find_leak(cluster, profile, random).await {
         Ok(None) => Ok(()),
         Ok(Some(leak)) => Err(Violation::new(Check::Invariant, leak).into()),
         Err(error) => Err(Violation::new(Check::Liveness, format!("users of databases: {error}")).into()),
@@ -71,11 +71,11 @@ pub(in super::super) async fn check(
 async fn find_leak(
     cluster: &Cluster,
     profile: &Profile,
-    dice: &Dice,
+    random: &SharedChooser,
 ) -> Result<Option<String>, ClusterError> {
     let any_node = || {
         vec![
-            cluster.nodes()[dice.below(Topic::Client, 98, cluster.nodes().len() as u64) as usize]
+            cluster.nodes()[random.below(Topic::Client, 98, cluster.nodes().len() as u64) as usize]
                 .address
                 .to_string(),
         ]

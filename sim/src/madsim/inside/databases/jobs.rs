@@ -10,7 +10,7 @@ use kotoba_db_cluster::{
 };
 use madsim::time::{TimeHandle, sleep, timeout};
 
-use super::super::overseer::Overseer;
+use super::super::auditor::Auditor;
 use crate::{
     check::{Check, Violation},
     madsim::outcome::Failure,
@@ -59,10 +59,10 @@ pub(super) async fn list(client: &Client) -> Result<Option<Vec<Listed>>, Failure
 }
 
 /// Waits until no job is unfinished, and the nodes hold the groups of the listed databases and no others.
-pub(super) async fn await_jobs(client: &Client, overseer: &Overseer) -> Result<(), Failure> {
+pub(super) async fn await_jobs(client: &Client, auditor: &Auditor) -> Result<(), Failure> {
     let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
     loop {
-        let (listed, held) = (list(client).await?.unwrap_or_default(), overseer.held_groups());
+        let (listed, held) = (list(client).await?.unwrap_or_default(), auditor.held_groups());
         let controls =
             held.iter().filter(|group| group.is_control()).map(|group| i64::from(LayoutId::of(*group).0));
         if listed.iter().all(|database| !database.has_job)

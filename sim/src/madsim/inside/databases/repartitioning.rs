@@ -17,8 +17,8 @@ use madsim::{
 use tokio::sync::Semaphore;
 
 use super::super::{
-    clients, cluster::Cluster, dice::Dice, load::Load, overseer::Overseer, profile::Profile, scenario::Run,
-    wire::Wires,
+    auditor::Auditor, clients, cluster::Cluster, load::Load, profile::Profile, random::SharedChooser,
+    scenario::Run, wire::Wires,
 };
 use super::jobs::{QUERY_TIMEOUT, await_jobs, list, query};
 use crate::{
@@ -48,13 +48,13 @@ pub(in super::super) fn partitions_at(profile: &Profile, index: Index) -> u32 {
 }
 
 impl Repartitioning {
-    pub(in super::super) fn start(cluster: &Arc<Cluster>, overseer: &Overseer, run: &Run) -> Self {
+    pub(in super::super) fn start(cluster: &Arc<Cluster>, auditor: &Auditor, run: &Run) -> Self {
         let (machine, turn) =
             (cluster.client_machine(MACHINE, &run.certificates), Arc::new(Semaphore::new(1)));
         let admin = Admin {
             cluster: Arc::clone(cluster),
-            overseer: overseer.clone(),
-            dice: run.dice.clone(),
+            auditor: auditor.clone(),
+            random: run.random.clone(),
             profile: run.profile.clone(),
             load: run.load.clone(),
         };
@@ -68,13 +68,13 @@ impl Repartitioning {
     }
 
     pub(in super::super) async fn finish(self) -> Result<(), Failure> {
-        let Self { machine, task, admin: Admin { cluster, overseer, profile, .. }, .. } = self;
+        let Self { machine, task, admin: Admin { cluster, auditor, profile, .. }, .. } = self;
         let checking = machine.spawn(async move {
             task.await.expect("nobody kills the admin")?;
-            await_jobs(&connect(&cluster, &profile).await, &overseer).await?;
+            await_jobs(&connect(&cluster, &profile).await, &auditor).await?;
             cluster
                 .stores
-                .set_layout(overseer.held_groups().into_iter().map(LayoutId::of).max().unwrap_or_default());
+                .set_layout(auditor.held_groups().into_iter().map(LayoutId::of).max().unwrap_or_default());
             Ok(())
         });
         checking.await.expect("nobody kills the admin")
@@ -84,15 +84,15 @@ impl Repartitioning {
 #[derive(Clone)]
 struct Admin {
     cluster: Arc<Cluster>,
-    overseer: Overseer,
-    dice: Dice,
+    auditor: Auditor,
+    random: SharedChooser,
     profile: Profile,
     load: Load,
 }
 
 impl Admin {
     fn below(&self, bound: usize) -> usize {
-        self.dice.below(Topic::Client, 99, bound as u64) as usize
+        self.random.below(Topic::Client, 99, bound as u64) as usize
     }
 
     async fn run(self, turn: Arc<Semaphore>) -> Result<(), Failure> {
@@ -154,7 +154,7 @@ impl Admin {
         let Ok(first) = write(1).await else { return Ok(()) };
         let (nodes, wires, is_isolated) = (self.cluster.nodes(), simulator::<Wires>(), self.below(2) == 0);
         let (victim, oracle) =
-            (&nodes[nodes.len() - 1 - self.below(nodes.len().min(3))], self.overseer.leaders()[0].1);
+            (&nodes[nodes.len() - 1 - self.below(nodes.len().min(3))], self.auditor.leaders()[0].1);
         let others = || {
             nodes
                 .iter()
@@ -200,7 +200,7 @@ impl Admin {
             }
         };
         let verdict = timeout(QUERY_TIMEOUT, checking).await.unwrap_or(Ok(()));
-        others().for_each(|other| wires.mend(other, victim.id));
+        others().for_each(|other| wires.reconnect(other, victim.id));
         verdict?;
         // The node learns of the switch before its new replicas have their data.
         let end = TimeHandle::current().elapsed() + CATCH_UP;

@@ -27,7 +27,7 @@ use madsim::{
 };
 
 use super::super::{
-    clients, clock::Clocks, cluster::Cluster, dice::Dice, overseer::Overseer, profile::Conditions,
+    auditor::Auditor, clients, clock::Clocks, cluster::Cluster, profile::Conditions, random::SharedChooser,
     scenario::Run, verdict,
 };
 use super::jobs;
@@ -64,7 +64,7 @@ struct Tenant {
     number: u32,
     cluster: Arc<Cluster>,
     conditions: Conditions,
-    dice: Dice,
+    random: SharedChooser,
     /// One for each node.
     clients: Vec<Client>,
     name: String,
@@ -94,7 +94,7 @@ impl Tenants {
     /// Gives each tenant a database with a write, before there are faults.
     pub(in super::super) async fn create(cluster: &Arc<Cluster>, run: &Run) -> Result<Self, Failure> {
         let machine = cluster.client_machine(MACHINE, &run.certificates);
-        let (cluster, conditions, dice) = (Arc::clone(cluster), run.conditions.clone(), run.dice.clone());
+        let (cluster, conditions, random) = (Arc::clone(cluster), run.conditions.clone(), run.random.clone());
         let options = ClientOptions { client_id: None, ..clients::options(&run.profile) };
         let creating = machine.spawn(async move {
             let (mut clients, mut tenants) = (Vec::new(), Vec::new());
@@ -107,7 +107,7 @@ impl Tenants {
                     number,
                     cluster: Arc::clone(&cluster),
                     conditions: conditions.clone(),
-                    dice: dice.clone(),
+                    random: random.clone(),
                     clients: clients.clone(),
                     name: format!("tenant{number}"),
                     serial: i64::from(number) * 1000,
@@ -135,14 +135,14 @@ impl Tenants {
 }
 
 impl RunningTenants {
-    pub(in super::super) async fn finish(self, overseer: &Overseer) -> Result<(), Failure> {
+    pub(in super::super) async fn finish(self, auditor: &Auditor) -> Result<(), Failure> {
         self.is_stopping.store(true, Relaxed);
-        let (mut tenants, overseer) = (Vec::new(), overseer.clone());
+        let (mut tenants, auditor) = (Vec::new(), auditor.clone());
         for running in self.running {
             tenants.push(running.await.expect("nobody kills the tenants")?);
         }
         let checking = self.machine.spawn(async move {
-            jobs::await_jobs(&tenants[0].clients[0], &overseer).await?;
+            jobs::await_jobs(&tenants[0].clients[0], &auditor).await?;
             for tenant in tenants {
                 tenant.verify().await?;
             }
@@ -154,7 +154,7 @@ impl RunningTenants {
 
 impl Tenant {
     fn below(&self, bound: usize) -> usize {
-        self.dice.below(Topic::Client, 100 + self.number, bound as u64) as usize
+        self.random.below(Topic::Client, 100 + self.number, bound as u64) as usize
     }
 
     async fn run(mut self, is_stopping: Arc<AtomicBool>) -> Result<Self, Failure> {

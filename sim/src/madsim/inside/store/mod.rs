@@ -21,7 +21,7 @@ use madsim::plugin::{node, simulator};
 
 use self::redb::RedbView;
 pub(super) use self::{buffered::BufferedStore, redb::RedbStore};
-use super::{capacity::REPLICA_BYTES, disk::Disks, overseer::Overseer, profile::Profile, swarm::Feature};
+use super::{auditor::Auditor, capacity::REPLICA_BYTES, disk::Disks, profile::Profile, swarm::Feature};
 
 /// The applied index of each group that has a state.
 pub(super) type AppliedIndexes = BTreeMap<GroupId, Index>;
@@ -54,7 +54,7 @@ impl StoreDamage {
 #[derive(Clone)]
 pub(super) struct AuditedStore {
     store: RedbStore,
-    overseer: Overseer,
+    auditor: Auditor,
     partitions: u32,
     has_databases: bool,
     /// Whether its replicas take room on a finite disk.
@@ -77,14 +77,14 @@ impl AuditedStore {
     /// Wraps a store that was just opened, and so is durable.
     pub(super) fn new(
         store: RedbStore,
-        overseer: Overseer,
+        auditor: Auditor,
         profile: &Profile,
         flush_every: Option<u64>,
     ) -> Self {
         let (partitions, has_weight) = (profile.shared.groups, profile.swarm.has(Feature::FiniteDisks));
         let audited = Self {
             store,
-            overseer,
+            auditor,
             partitions,
             has_databases: profile.databases || profile.scaling,
             has_weight,
@@ -92,7 +92,7 @@ impl AuditedStore {
             flushes: Arc::default(),
         };
         audited.weigh();
-        audited.overseer.store_opened(node(), audited.applied());
+        audited.auditor.store_opened(node(), audited.applied());
         audited
     }
 
@@ -135,7 +135,7 @@ impl AuditedStore {
     ) -> Result<(), StoreError> {
         self.store.persist()?;
         (flushes.progress.durable, flushes.pending) = (count, None);
-        self.overseer.store_flushed(node(), applied);
+        self.auditor.store_flushed(node(), applied);
         Ok(())
     }
 }

@@ -24,11 +24,11 @@ use tokio::sync::watch;
 
 use super::{
     super::{
+        auditor::Auditor,
         clients::now,
         cluster::Cluster,
-        dice::Dice,
-        overseer::Overseer,
         profile::{Conditions, Profile},
+        random::SharedChooser,
         scenario::Run,
         swarm::{Feature, Picker},
         work_limit,
@@ -133,7 +133,7 @@ pub(super) struct Failpoints {
     cluster: Arc<Cluster>,
     conditions: Conditions,
     profile: Profile,
-    dice: Dice,
+    random: SharedChooser,
 }
 
 fn pause(duration: Duration) -> Waiting<()> {
@@ -145,8 +145,8 @@ fn pause(duration: Duration) -> Waiting<()> {
 }
 
 impl Failpoints {
-    pub(super) fn start(cluster: &Arc<Cluster>, overseer: &Overseer, run: &Run) -> Arc<Self> {
-        let pick = |name, list: &[u32]| run.dice.with(|choices| Picker(choices).pick(name, list));
+    pub(super) fn start(cluster: &Arc<Cluster>, auditor: &Auditor, run: &Run) -> Arc<Self> {
+        let pick = |name, list: &[u32]| run.random.with(|choices| Picker(choices).pick(name, list));
         Arc::new(Self {
             timestamps: Mutex::default(),
             injection: Mutex::new(Injection::Delays),
@@ -154,11 +154,11 @@ impl Failpoints {
             pauses: watch::Sender::new(()),
             holds_permille: pick("holds", &[0, 30, 30, 60]),
             memory_errors_permille: pick("memory errors", &[0, 0, 0, 0, 20]),
-            striker: Striker::start(cluster, overseer, run),
+            striker: Striker::start(cluster, auditor, run),
             cluster: Arc::clone(cluster),
             conditions: run.conditions.clone(),
             profile: run.profile.clone(),
-            dice: run.dice.clone(),
+            random: run.random.clone(),
         })
     }
 
@@ -196,7 +196,7 @@ impl Failpoints {
     }
 
     /// Waits until no task is held.
-    pub(super) async fn outlast_holds(&self) {
+    pub(super) async fn await_holds(&self) {
         let waits: Vec<_> = lock(&self.schedule).holds.iter().map(Hold::wait).collect();
         for wait in waits {
             wait.await;
@@ -204,7 +204,7 @@ impl Failpoints {
     }
 
     fn below(&self, bound: u64) -> u64 {
-        self.dice.below(Topic::Aim, CHOOSER, bound)
+        self.random.below(Topic::Aim, CHOOSER, bound)
     }
 
     fn up_to(&self, longest: Duration) -> Duration {
@@ -212,7 +212,7 @@ impl Failpoints {
     }
 
     fn chance(&self, permille: u32) -> bool {
-        self.dice.with(|choices| choices.chance(Topic::Tardy, CHOOSER, permille))
+        self.random.with(|choices| choices.chance(Topic::Tardy, CHOOSER, permille))
     }
 
     /// Some holds outlast a lock's timeout, an election or the deadline.
@@ -257,7 +257,7 @@ impl Failpoints {
         // Only a slow commit spans a change of the schema.
         let is_in_commit = matches!(step, Step::Prewrite | Step::CommitTimestamp | Step::Validation);
         let odds = if is_in_commit && self.profile.swarm.has(Feature::Constraints) { 4 } else { 12 };
-        let is_slow = || self.dice.with(|choices| Picker(choices).one_in(&format!("{failpoint:?}"), odds));
+        let is_slow = || self.random.with(|choices| Picker(choices).one_in(&format!("{failpoint:?}"), odds));
         let arrivals = &mut lock(&self.schedule).arrivals;
         let (count, is_slow) = arrivals.entry(failpoint).or_insert_with(|| (0, is_slow()));
         *count += 1;

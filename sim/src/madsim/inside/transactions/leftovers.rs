@@ -68,7 +68,7 @@ pub(super) fn contains(bytes: &[u8], text: &str) -> bool {
 pub(super) async fn are_removed(client: &Client, cluster: &Cluster, unavailable: Option<GroupId>) -> Verdict {
     let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
     let mut marks = BTreeMap::new();
-    while let Err(left) = look(client, &cluster.stores, unavailable, &mut marks).await {
+    while let Err(left) = find_leftovers(client, &cluster.stores, unavailable, &mut marks).await {
         if TimeHandle::current().elapsed() >= end {
             return Err(Violation::new(
                 Check::Convergence,
@@ -81,7 +81,7 @@ pub(super) async fn are_removed(client: &Client, cluster: &Cluster, unavailable:
 }
 
 /// `marks` are entries after the last transaction. A store that has not reached them proves nothing.
-async fn look(
+async fn find_leftovers(
     client: &Client,
     stores: &Stores,
     unavailable: Option<GroupId>,

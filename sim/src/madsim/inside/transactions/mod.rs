@@ -46,9 +46,9 @@ use self::{
     worker::Worker,
 };
 use super::{
+    auditor::Auditor,
     clients::{self, now},
     cluster::Cluster,
-    overseer::Overseer,
     profile::{Profile, lock_timeout},
     scenario::Run,
     swarm::Feature,
@@ -96,10 +96,10 @@ impl Workload {
     /// The first violation before the faults.
     pub(super) async fn start(
         cluster: &Arc<Cluster>,
-        overseer: &Overseer,
+        auditor: &Auditor,
         run: &Run,
     ) -> Result<Self, Violation> {
-        let failpoints = Failpoints::start(cluster, overseer, run);
+        let failpoints = Failpoints::start(cluster, auditor, run);
         probe::install(Arc::<Failpoints>::clone(&failpoints));
         let mut workload = Self {
             workers: Vec::new(),
@@ -109,7 +109,7 @@ impl Workload {
             tenants: None,
         };
         let (profile, swarm, nodes) = (&run.profile, &run.profile.swarm, cluster.nodes());
-        let first = run.dice.below(Topic::Asked, 0, nodes.len() as u64) as usize;
+        let first = run.random.below(Topic::Asked, 0, nodes.len() as u64) as usize;
         for (at, number) in (FIRST_WORKER..FIRST_WORKER + swarm.workers).enumerate() {
             let mut addresses: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
             addresses.rotate_left((first + at % swarm.coordinators) % nodes.len());
@@ -189,7 +189,7 @@ impl Workload {
     pub(super) async fn read_quiet_graph(&self) -> bool {
         let (machine, worker) = &self.workers[0];
         let is_quiet =
-            worker.profile.swarm.has(Feature::ReadOnlyRounds) && worker.dice.below(Topic::Fault, 1, 3) > 0;
+            worker.profile.swarm.has(Feature::ReadOnlyRounds) && worker.random.below(Topic::Fault, 1, 3) > 0;
         if is_quiet {
             machine.spawn(worker.clone().read_quiet_graph()).await.expect("nobody kills a client");
         }
@@ -207,12 +207,12 @@ impl Workload {
 
     /// Ends the aimed faults.
     pub(super) async fn end_faults(&self) {
-        self.failpoints.outlast_holds().await;
+        self.failpoints.await_holds().await;
         self.enter(Phase::Recovery, Injection::Nothing);
     }
 
     /// Workers write from now on, until enough has committed.
-    pub(super) fn insist(&self) {
+    pub(super) fn saturate(&self) {
         lock(&self.journal).commits_owed = COMMITS_MIN;
     }
 
@@ -242,12 +242,12 @@ impl Workload {
     pub(super) async fn check(
         mut self,
         cluster: &Arc<Cluster>,
-        overseer: &Overseer,
+        auditor: &Auditor,
         observer: &Client,
     ) -> Result<BTreeMap<&'static str, u64>, Violation> {
         match self.tenants.take() {
             Some(tenants) => {
-                let erased = tenants.finish(overseer).await?;
+                let erased = tenants.finish(auditor).await?;
                 leftovers::are_removed(observer, cluster, None).await?;
                 erased.are_gone(cluster)?;
             }
@@ -324,9 +324,10 @@ impl Workload {
         self.failpoints.inject(Injection::AbandonCommits);
         self.spawn(ABANDONED, |worker| async move { _ = worker.write_blindly(3, IMPATIENCE).await });
         self.join().await;
-        let Worker { profile, dice, .. } = self.first();
-        if profile.shared.groups > 1 && dice.below(Topic::Core, 1, 2) > 0 {
-            let group = PartitionId(dice.below(Topic::Core, 1, profile.shared.groups.into()) as u32).group();
+        let Worker { profile, random, .. } = self.first();
+        if profile.shared.groups > 1 && random.below(Topic::Core, 1, 2) > 0 {
+            let group =
+                PartitionId(random.below(Topic::Core, 1, profile.shared.groups.into()) as u32).group();
             cluster.note("partitions-unavailable-to-cleanup", &group.to_string());
             self.failpoints.inject(Injection::DropProposals(group));
             // Every cleanup that needs it fails, and so does one that began meanwhile.

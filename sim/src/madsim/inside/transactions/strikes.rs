@@ -17,12 +17,12 @@ use tokio::sync::mpsc;
 
 use super::{
     super::{
+        auditor::Auditor,
         clients::now,
         cluster::Cluster,
-        dice::Dice,
         disk::End,
-        overseer::Overseer,
         profile::{Conditions, Profile},
+        random::SharedChooser,
         scenario::Run,
         wire::Wires,
     },
@@ -81,23 +81,23 @@ pub(super) struct Striker {
     /// The end of the last [`Fault::RepeatedOutage`].
     unstable_until: AtomicU64,
     cluster: Arc<Cluster>,
-    overseer: Overseer,
+    auditor: Auditor,
     conditions: Conditions,
     profile: Profile,
-    dice: Dice,
+    random: SharedChooser,
 }
 
 impl Striker {
-    pub(super) fn start(cluster: &Arc<Cluster>, overseer: &Overseer, run: &Run) -> Arc<Self> {
+    pub(super) fn start(cluster: &Arc<Cluster>, auditor: &Auditor, run: &Run) -> Arc<Self> {
         let (strikes, mut struck) = mpsc::unbounded_channel();
         let striker = Arc::new(Self {
             strikes,
             unstable_until: AtomicU64::new(0),
             cluster: Arc::clone(cluster),
-            overseer: overseer.clone(),
+            auditor: auditor.clone(),
             conditions: run.conditions.clone(),
             profile: run.profile.clone(),
-            dice: run.dice.clone(),
+            random: run.random.clone(),
         });
         let own = Arc::clone(&striker);
         madsim::task::spawn(async move {
@@ -109,7 +109,7 @@ impl Striker {
     }
 
     fn below(&self, bound: u64) -> u64 {
-        self.dice.below(Topic::Aim, CHOOSER, bound)
+        self.random.below(Topic::Aim, CHOOSER, bound)
     }
 
     fn up_to(&self, longest: Duration) -> Duration {
@@ -138,7 +138,7 @@ impl Striker {
 
     fn start_fault(&self, fault: Fault, failpoint: Failpoint, group: GroupId) -> Duration {
         let leader =
-            self.overseer.leaders().into_iter().find_map(|(led, leader)| leader.filter(|_| led == group));
+            self.auditor.leaders().into_iter().find_map(|(led, leader)| leader.filter(|_| led == group));
         let victim = leader.filter(|_| fault != Fault::CrashNode).unwrap_or_else(node);
         self.cluster.fault(fault.name(), &format!("n{victim}, when n{} is {failpoint:?} in {group}", node()));
         self.strikes.send((fault, victim)).expect("the receiver lives as long as the run");
@@ -154,7 +154,7 @@ impl Striker {
             others().for_each(|other| self.conditions.stall_applier(other, until));
         }
         // About one round of replication.
-        self.cluster.outlast(self.up_to(Duration::from_millis(10))).await;
+        self.cluster.await_fault_end(self.up_to(Duration::from_millis(10))).await;
         match fault {
             Fault::CrashNode | Fault::CrashLeader => {
                 let Some(machine) = nodes.iter().find(|node| node.id == victim && self.cluster.is_up(node))
@@ -162,7 +162,7 @@ impl Striker {
                     return;
                 };
                 self.cluster.kill(machine, if self.below(3) == 2 { End::PowerLost } else { End::Killed });
-                self.cluster.outlast(self.up_to(election * 2)).await;
+                self.cluster.await_fault_end(self.up_to(election * 2)).await;
                 self.cluster.restart(machine);
             }
             Fault::DeposeLeader | Fault::LaggingSuccessor => {
@@ -180,7 +180,7 @@ impl Striker {
                 self.unstable_until.store(now() + nanos(election * 12), Relaxed);
                 for _ in 0..3 {
                     self.cut(&self.all_links(), election * 2).await;
-                    self.cluster.outlast(election * 2).await;
+                    self.cluster.await_fault_end(election * 2).await;
                 }
             }
         }
@@ -196,9 +196,9 @@ impl Striker {
         for &(from, to) in links {
             simulator::<Wires>().cut(from, to);
         }
-        self.cluster.outlast(duration).await;
+        self.cluster.await_fault_end(duration).await;
         for &(from, to) in links {
-            simulator::<Wires>().mend(from, to);
+            simulator::<Wires>().reconnect(from, to);
         }
     }
 }

@@ -16,9 +16,9 @@ use madsim::time::{sleep, timeout};
 use super::{
     super::{
         clients::now,
-        dice::Dice,
         load::Load,
         profile::Profile,
+        random::SharedChooser,
         scenario::Run,
         swarm::{Feature, Picker},
     },
@@ -52,7 +52,7 @@ pub(super) type Generator = generator::Generator<Box<dyn FnMut(u64) -> u64 + Sen
 pub(super) struct Worker {
     pub(super) number: u8,
     pub(super) client: Client,
-    pub(super) dice: Dice,
+    pub(super) random: SharedChooser,
     pub(super) profile: Profile,
     repertoire: Repertoire,
     journal: Arc<Mutex<Journal>>,
@@ -89,7 +89,7 @@ impl Worker {
     pub(super) fn new(number: u8, client: Client, run: &Run, journal: &Arc<Mutex<Journal>>) -> Self {
         let has = |feature| run.profile.swarm.has(feature);
         let repertoire = Repertoire {
-            swarm: run.dice.with(|choices| Picker(choices).below("statements", 1 << 32)),
+            swarm: run.random.with(|choices| Picker(choices).below("statements", 1 << 32)),
             has_constraints: run.profile.swarm.has(Feature::Constraints),
             constrains_relationships: has(Feature::Constraints) && has(Feature::RelationshipConstraints),
             has_numeric_ids: has(Feature::NumericIds),
@@ -97,7 +97,7 @@ impl Worker {
         Self {
             number,
             client,
-            dice: run.dice.clone(),
+            random: run.random.clone(),
             profile: run.profile.clone(),
             repertoire,
             journal: Arc::clone(journal),
@@ -109,7 +109,7 @@ impl Worker {
     }
 
     pub(super) fn below(&self, bound: u64) -> u64 {
-        self.dice.below(Topic::Client, self.number.into(), bound)
+        self.random.below(Topic::Client, self.number.into(), bound)
     }
 
     async fn pause(&self, millis_max: u64) {
@@ -160,7 +160,7 @@ impl Worker {
     }
 
     async fn take_turn(&self) {
-        self.dice.with(|choices| choices.next_turn_of_client(self.number.into()));
+        self.random.with(|choices| choices.next_turn_of_client(self.number.into()));
         let phase = self.journal().phase;
         match phase {
             // The previous commit's intents must be gone.

@@ -103,11 +103,11 @@ async fn round(
             return Some(reader.admitted);
         }
         for next in requests {
-            let Request { partition, question, after, limit } = next.clone();
+            let Request { partition, read_op, after, limit } = next.clone();
             let response = reader
                 .page(
                     partition_of(partition),
-                    &ReadRequest { after, limit, ..request((*question).clone(), timestamp) },
+                    &ReadRequest { after, limit, ..request((*read_op).clone(), timestamp) },
                 )
                 .await;
             indexer.add(&response.found);

@@ -40,14 +40,14 @@ pub(crate) fn read_with(
     if is_unadmitted && closed::closed_timestamp(view, group, None, None)? < request.timestamp {
         return Err(StoreError::NoState(group.0));
     }
-    match request.question {
+    match request.read_op {
         ReadOp::Conflicts(query) => return validation::validate(view, group, request, query, hints),
         ReadOp::Candidates(query) => return validation::candidates(view, group, request, query, hints),
         _ => {}
     }
     // The check uses the view that is read, so no collection can come between. A read of changes checks where they begin.
     let reads_snapshot =
-        !matches!(request.question, ReadOp::Changes(_) | ReadOp::History(HistoryQuery::Changes { .. }));
+        !matches!(request.read_op, ReadOp::Changes(_) | ReadOp::History(HistoryQuery::Changes { .. }));
     if reads_snapshot && hints.retained.is_none_or(|retained| request.timestamp < retained) {
         horizon::check_snapshot(horizon::oldest_snapshot(view, group)?, request.timestamp)?;
     }
@@ -107,7 +107,7 @@ impl Executor<'_> {
             self.response.names = names.clone();
             return edges.iter().try_for_each(|edge| self.push(0, edge, Vec::new()));
         }
-        match request.question {
+        match request.read_op {
             ReadOp::Nodes(nodes) => {
                 for (of, node) in (0..).zip(nodes) {
                     let found = self.reader.node(Cid::from_digest(*node))?;
@@ -286,7 +286,7 @@ impl Executor<'_> {
     }
 
     fn add(&mut self, of: u32, stored: &Stored) -> Result<(), StoreError> {
-        if matches!(self.request.question, ReadOp::Names { .. }) {
+        if matches!(self.request.read_op, ReadOp::Names { .. }) {
             return self.add_names(stored);
         }
         let block = if self.quota.wants_blocks { stored.block.to_vec() } else { Vec::new() };

@@ -26,7 +26,7 @@ impl Executor<'_> {
         let of_named =
             |table| named.0.iter().map(|node| rows::key(self.group, INTENT, &[&[table], node])).collect();
         let all = |table| (Vec::new(), vec![rows::key(self.group, INTENT, &[&[table]])]);
-        match self.request.question {
+        match self.request.read_op {
             ReadOp::Nodes(_) | ReadOp::NumericIds(IdQuery::OfNodes(_)) => (of_named(NODE), Vec::new()),
             ReadOp::NumericIds(IdQuery::Nodes(_)) => all(NODE),
             ReadOp::NumericIds(IdQuery::OfEdges(_) | IdQuery::Edges(_)) => all(OUT),
@@ -50,12 +50,12 @@ impl Executor<'_> {
         if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(ReadIgnoresIntents) {
             return Ok(met);
         }
-        if let ReadOp::Changes(_) | ReadOp::History(_) = self.request.question {
+        if let ReadOp::Changes(_) | ReadOp::History(_) = self.request.read_op {
             return self.all_blocking_holders();
         }
-        let named = match self.request.question {
+        let named = match self.request.read_op {
             ReadOp::NumericIds(query) => NamedEntities(self.named_by(query)?.into_iter().collect()),
-            question => NamedEntities::of(question),
+            read_op => NamedEntities::of(read_op),
         };
         let mut examine = |key: &[u8], row: &[u8]| {
             let intent = Intent::parse(row)?;
@@ -94,7 +94,7 @@ impl Executor<'_> {
         let row = [&rows::group_prefix(self.group)[..], place].concat();
         let identity = place.last_chunk().ok_or(StoreError::Damaged("an intent's key"))?;
         let is_node = place.first() == Some(&NODE);
-        Ok(match self.request.question {
+        Ok(match self.request.read_op {
             ReadOp::Nodes(_) => is_node && named.0.contains(identity),
             ReadOp::Edges(_) => !is_node && named.0.contains(identity),
             ReadOp::NumericIds(query) => {
@@ -147,8 +147,8 @@ impl Executor<'_> {
 struct NamedEntities(BTreeSet<Identity>);
 
 impl NamedEntities {
-    fn of(question: &ReadOp) -> Self {
-        Self(match question {
+    fn of(read_op: &ReadOp) -> Self {
+        Self(match read_op {
             ReadOp::Nodes(named) | ReadOp::Edges(named) => named.iter().copied().collect(),
             ReadOp::Out(ends) | ReadOp::In(ends) => ends.nodes.iter().copied().collect(),
             ReadOp::NodesLike(_)

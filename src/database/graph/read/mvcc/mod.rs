@@ -95,7 +95,7 @@ pub struct ReadRequest<Q = ReadOp> {
     /// The end of the log when the reader was admitted: later intents commit above the timestamp.
     pub admitted: Index,
     /// The read operation.
-    pub question: Q,
+    pub read_op: Q,
     /// Resume after this position.
     pub after: Option<Vec<u8>>,
     /// Read everything up to this position, however much that is. `None`: as much as one response holds.
@@ -114,7 +114,7 @@ impl ReadRequest {
         ReadRequest {
             timestamp: self.timestamp,
             admitted: self.admitted,
-            question: &self.question,
+            read_op: &self.read_op,
             after,
             until,
             limit: self.limit,
@@ -240,7 +240,11 @@ impl ReadResponse {
 ///
 /// # Errors
 /// If the store fails or holds a damaged row, or the snapshot is below the horizon.
-pub fn look(view: &dyn ReadView, group: GroupId, request: &ReadRequest) -> Result<ReadResponse, StoreError> {
+pub fn read_snapshot(
+    view: &dyn ReadView,
+    group: GroupId,
+    request: &ReadRequest,
+) -> Result<ReadResponse, StoreError> {
     read_with(view, group, &request.borrowed(), &Hints::default(), Quota::UNLIMITED)
 }
 

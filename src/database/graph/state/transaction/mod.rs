@@ -150,7 +150,7 @@ pub(crate) struct Intent {
     pub(crate) then: Option<Vec<u8>>,
     /// From feature level 10 it follows the other fields.
     #[serde(skip)]
-    stamp: Option<Stamp>,
+    pub(crate) stamp: Option<Stamp>,
     /// The id that the partition has assigned to a new entity. It follows the stamp.
     #[serde(skip)]
     pub(crate) id: Option<i64>,

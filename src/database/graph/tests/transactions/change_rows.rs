@@ -7,7 +7,7 @@ use crate::{
     level_entry,
     read::{
         closed::complete_below,
-        mvcc::{Filter, ReadOp, ReadRequest, look},
+        mvcc::{Filter, ReadOp, ReadRequest, read_snapshot},
         read_set::ReadSet,
     },
     state::rows::{CHANGE, CLOCK, table_of},
@@ -34,17 +34,17 @@ fn holds(store: &MemoryStore, since: u64, at: u64) -> bool {
     let reads = scan_of_all_nodes();
     let mut validation = reads.validation(Timestamp(since), &PropertySet::All);
     let [check] = validation.next_round().try_into().expect("one request");
-    let (timestamp, admitted, question) = (Timestamp(at), Index(u64::MAX), (*check.question).clone());
+    let (timestamp, admitted, read_op) = (Timestamp(at), Index(u64::MAX), (*check.read_op).clone());
     let request = ReadRequest {
         timestamp,
         admitted,
-        question,
+        read_op,
         after: None,
         until: None,
         limit: u32::MAX,
         ignored: Vec::new(),
     };
-    validation.on_response(check, look(store, GROUP, &request).unwrap())
+    validation.on_response(check, read_snapshot(store, GROUP, &request).unwrap())
 }
 
 fn count(store: &MemoryStore, table: u8) -> usize {

@@ -1,10 +1,13 @@
 //! Tests specific to the LSM store: flushes and compactions under concurrent reads, dropping groups, and crashes.
 
 use std::{
+    collections::BTreeMap,
     path::Path,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
 };
+
+use proptest::prelude::*;
 
 use super::*;
 

@@ -41,9 +41,9 @@ pub fn body_without_payload() -> impl Strategy<Value = Body> {
             Body::SnapshotReply(SnapshotReply { position, next_offset })
         }),
         (any::<u64>(), any::<u64>(), any::<bool>()).prop_map(|(boot, number, leased)| {
-            let question = ReadIndexId { boot: BootEpoch(boot), number };
+            let id = ReadIndexId { boot: BootEpoch(boot), number };
             let mode = if leased { ReadMode::Lease } else { ReadMode::Index };
-            Body::ReadIndex(ReadIndex { question, mode })
+            Body::ReadIndex(ReadIndex { id, mode })
         }),
         (number(), 0..9_u64, any::<u64>(), 0..3_u8).prop_map(|(at, bytes, to, kind)| {
             let position = Position::new(Index(at), Term(1));
@@ -58,8 +58,8 @@ pub fn body_without_payload() -> impl Strategy<Value = Body> {
             }))
         }),
         (any::<u64>(), any::<u64>(), number()).prop_map(|(boot, number, index)| {
-            let question = ReadIndexId { boot: BootEpoch(boot), number };
-            Body::ReadIndexReply(ReadIndexReply { question, index: (index > 0).then_some(Index(index)) })
+            let id = ReadIndexId { boot: BootEpoch(boot), number };
+            Body::ReadIndexReply(ReadIndexReply { id, index: (index > 0).then_some(Index(index)) })
         }),
     ]
 }

@@ -81,10 +81,7 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
     for (done, &group) in old.iter().enumerate() {
         if last_logged.elapsed() >= PROGRESS_INTERVAL {
             last_logged = Instant::now();
-            tracing::info!(
-                "bringing the graph into this version's order: {done} of {} partitions",
-                old.len()
-            );
+            tracing::info!("migrating the graph's rows: {done} of {} partitions", old.len());
         }
         match GraphMachine::open(&CachingStore::new(store.clone()), group) {
             Ok(_) | Err(StoreError::Damaged(_)) => {}
@@ -93,11 +90,7 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
     }
     if !old.is_empty() {
         store.persist()?;
-        tracing::info!(
-            "brought {} partitions into this version's order in {:.1?}",
-            old.len(),
-            began.elapsed()
-        );
+        tracing::info!("migrated the rows of {} partitions in {:.1?}", old.len(), began.elapsed());
     }
     Ok(())
 }

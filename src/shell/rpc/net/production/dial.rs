@@ -97,7 +97,7 @@ impl Connector {
         let nameless = || io::Error::new(io::ErrorKind::InvalidData, "no certificate can name this host");
         let name = uri.host().and_then(server_name).ok_or_else(nameless)?;
         let handshake = TlsConnector::from(tls.current().client.clone()).connect(name, stream);
-        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake takes too long");
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out");
         Ok(Box::new(timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(late)??))
     }
 }

@@ -119,7 +119,7 @@ pub async fn within<M, A, F: Future<Output = Result<Response<A>, Status>>>(
 ) -> Result<Response<A>, Status> {
     match timeout(deadline, call(Request::new(message))).await {
         Ok(answer) => answer,
-        Err(_) => Err(Status::deadline_exceeded("it takes too long")),
+        Err(_) => Err(Status::deadline_exceeded("the request timed out")),
     }
 }
 

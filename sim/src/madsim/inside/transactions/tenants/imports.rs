@@ -68,7 +68,7 @@ impl Tenant {
                 .client
                 .call_load(|mut service| async move { service.import_batch(request.clone()).await })
         };
-        let is_created = self.insist("a batch", send).await?.created > 0;
+        let is_created = self.retry("a batch", send).await?.created > 0;
         self.settle("a batch", if is_created { Effect::Done } else { Effect::Nothing }, expected)
             .await
             .map(|()| is_created)

@@ -25,7 +25,7 @@ use self::{
 };
 use super::{
     super::{
-        clients::now, cluster::Cluster, load::Load, object_store::ObjectStore, overseer::Overseer,
+        auditor::Auditor, clients::now, cluster::Cluster, load::Load, object_store::ObjectStore,
         swarm::Feature,
     },
     convert::{Rows, positional, string, text},
@@ -93,7 +93,7 @@ impl Tenants {
     }
 
     /// Once the load has ended: no subgraph has changed since its last request, and a backup has them all.
-    pub(super) async fn finish(self, overseer: &Overseer) -> Result<ErasedValues, Violation> {
+    pub(super) async fn finish(self, auditor: &Auditor) -> Result<ErasedValues, Violation> {
         let mut tenants = Vec::new();
         for (machine, task) in self.tasks {
             tenants.push((machine, task.await.expect("nobody kills a client")));
@@ -112,11 +112,11 @@ impl Tenants {
         let erased = ErasedValues(erased.map(|node| operations::secret(*node).to_string()).collect());
         if let Some(backups) = self.backups {
             let taken = backups.await.expect("nobody kills a client");
-            overseer.ignore(machine.id());
+            auditor.ignore(machine.id());
             machine.spawn(backups::check(worker, taken, models)).await.expect("nobody kills a client")?;
         } else if let Some(archive) = self.archive {
             let among_faults = archive.await.expect("nobody kills a client");
-            overseer.ignore(machine.id());
+            auditor.ignore(machine.id());
             machine
                 .spawn(archive::check(worker, among_faults, models))
                 .await
@@ -156,15 +156,15 @@ impl Tenant {
             element_ids: BTreeMap::new(),
         };
         if is_first && tenant.worker.has(Feature::Searches) {
-            tenant.insist(reads::INDEX, || tenant.query(reads::INDEX, &[])).await?;
+            tenant.retry(reads::INDEX, || tenant.query(reads::INDEX, &[])).await?;
         }
         if is_first && tenant.worker.has(Feature::Retention) {
             let expire = "CALL db.retention.set(duration('PT1S'))";
-            tenant.insist(expire, || tenant.query(expire, &[])).await?;
+            tenant.retry(expire, || tenant.query(expire, &[])).await?;
         }
         let (create, arguments) =
             ("CREATE (n:Guard {owner: $0, epoch: 0}) RETURN elementId(n)", [tenant.owner()]);
-        let rows = tenant.insist(create, || tenant.query(create, &arguments)).await?;
+        let rows = tenant.retry(create, || tenant.query(create, &arguments)).await?;
         tenant.guard = string(&rows[0][0]).expect("an element id is a text");
         let snapshot = tenant.read(create, &[&Items::new()]).await?;
         tenant.model.advance(snapshot.timestamp, snapshot.items, None);
@@ -173,7 +173,7 @@ impl Tenant {
 
     async fn work(mut self, load: Load) -> Self {
         while load.admit().await {
-            self.worker.dice.with(|choices| choices.next_turn_of_client(self.worker.number.into()));
+            self.worker.random.with(|choices| choices.next_turn_of_client(self.worker.number.into()));
             sleep(Duration::from_millis(1 + self.worker.below(10))).await;
             if let Err(Violation { check, message }) = self.operate().await {
                 self.worker.journal().fail(check, format!("tenant {}: {message}", self.worker.number));
@@ -225,7 +225,7 @@ impl Tenant {
     }
 
     /// Repeats a request until it succeeds.
-    async fn insist<T, F>(&self, request: &str, attempt: impl Fn() -> F) -> Result<T, Violation>
+    async fn retry<T, F>(&self, request: &str, attempt: impl Fn() -> F) -> Result<T, Violation>
     where
         F: Future<Output = Result<T, ClusterError>>,
     {
@@ -253,14 +253,14 @@ impl Tenant {
         self.epoch += 1;
         let raise = "MATCH (guard) WHERE elementId(guard) = $0 AND guard.epoch < $1 SET guard.epoch = $1";
         let arguments = [text(&self.guard), Value::Integer(self.epoch)];
-        self.insist(raise, || self.query(raise, &arguments)).await.map(drop)
+        self.retry(raise, || self.query(raise, &arguments)).await.map(drop)
     }
 
     /// Reads the subgraph, which must be one of these.
     async fn read(&mut self, after: &str, allowed: &[&Items]) -> Result<Snapshot, Violation> {
         let (worker, searches) = (&self.worker, self.worker.has(Feature::Searches));
         let snapshot =
-            self.insist("a read", || Snapshot::read(&worker.client, worker.number, searches)).await?;
+            self.retry("a read", || Snapshot::read(&worker.client, worker.number, searches)).await?;
         snapshot.check()?;
         if !allowed.contains(&&snapshot.items) {
             let what = format!("after {after}, it has {:?}, and not one of {allowed:?}", snapshot.items);

@@ -249,7 +249,7 @@ impl Tenant {
             self.count("erasures-resumed");
             self.raise_epoch().await?;
             let (again, arguments) = (format!("CALL db.erase($0, {options})"), [text(&node.cid)]);
-            self.insist(&again, || self.query(&again, &arguments)).await?;
+            self.retry(&again, || self.query(&again, &arguments)).await?;
         }
         let expected =
             if keeps_current { self.model.items.clone() } else { without(&self.model.items, node.id) };

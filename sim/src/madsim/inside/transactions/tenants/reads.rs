@@ -88,7 +88,7 @@ impl Tenant {
             }
         };
         let commit = |row: Vec<Value>| (string(&row[0]).unwrap_or_default(), integer(&row[1]));
-        Ok(self.insist(COMMITS, reading).await?.map(|rows| rows.into_iter().map(commit).collect()))
+        Ok(self.retry(COMMITS, reading).await?.map(|rows| rows.into_iter().map(commit).collect()))
     }
 
     /// An earlier snapshot reads as it did.

@@ -18,7 +18,7 @@ use super::{
         disk::{Disks, LOG_DIR, SNAPSHOT_DIR},
         store::AppliedIndexes,
     },
-    Overseen, Overseer, Watched, host,
+    AuditState, Auditor, Watched, host,
 };
 use crate::check::{Check, Verdict, Violation, durability, recovery};
 
@@ -66,7 +66,7 @@ impl Audit {
     }
 }
 
-impl Overseer {
+impl Auditor {
     /// The groups of which some node runs a replica, or has a durable state.
     pub(in super::super) fn held_groups(&self) -> BTreeSet<GroupId> {
         let held = |watched: &Watched| {
@@ -226,7 +226,7 @@ impl Watched {
     }
 }
 
-impl Overseen {
+impl AuditState {
     fn fail(&mut self, machine: NodeId, group: GroupId, what: &str) {
         self.judge(Err(Violation::new(Check::Recovery, format!("host {} {group}: {what}", host(machine)))));
     }

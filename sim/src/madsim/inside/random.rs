@@ -11,9 +11,9 @@ use crate::{
 
 /// Shared choices.
 #[derive(Clone, Debug)]
-pub(super) struct Dice(Arc<Mutex<Chooser>>);
+pub(super) struct SharedChooser(Arc<Mutex<Chooser>>);
 
-impl Dice {
+impl SharedChooser {
     /// The choices of this chooser.
     pub(super) fn new(chooser: Chooser) -> Self {
         Self(Arc::new(Mutex::new(chooser)))

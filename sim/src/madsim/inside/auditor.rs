@@ -29,7 +29,7 @@ use crate::{
     check::{
         Check, Verdict, Violation, commit_durability, current_term_commit, durability,
         election_safety::ElectionSafety,
-        hearing::{Hearing, Said},
+        hearing::{Hearing, SentMessages},
         leader_completeness,
         log_matching::LogMatching,
         member_changes,
@@ -47,10 +47,10 @@ use crate::{
 
 /// Watches all nodes of a run.
 #[derive(Clone, Default)]
-pub(super) struct Overseer(Arc<Mutex<Overseen>>);
+pub(super) struct Auditor(Arc<Mutex<AuditState>>);
 
 #[derive(Default)]
-struct Overseen {
+struct AuditState {
     machines: BTreeMap<NodeId, Watched>,
     ignored: Option<NodeId>,
     /// On which machine each replica is.
@@ -91,7 +91,7 @@ struct Watched {
     /// Messages that its core is handling.
     hearing: Vec<(GroupId, Hearing)>,
     /// The messages sent meanwhile.
-    said: Said,
+    said: SentMessages,
     tape: Tape,
     tapes: Vec<Tape>,
     /// Its disk was damaged on purpose: it may have lost what it had.
@@ -119,8 +119,8 @@ struct Overlooked {
     installing: Option<(WriteToken, Index)>,
 }
 
-impl Overseer {
-    fn lock(&self) -> MutexGuard<'_, Overseen> {
+impl Auditor {
+    fn lock(&self) -> MutexGuard<'_, AuditState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -140,7 +140,7 @@ impl Overseer {
     /// A machine's data directory is lost.
     pub(super) fn wiped(&self, machine: NodeId) {
         let mut overseen = self.lock();
-        let Overseen { machines, places, lost, .. } = &mut *overseen;
+        let AuditState { machines, places, lost, .. } = &mut *overseen;
         let watched = machines.entry(machine).or_default();
         let kept = watched.kept.take().unwrap_or_default();
         places.retain(|&replica, &mut at| {
@@ -272,7 +272,7 @@ impl Watched {
     }
 }
 
-impl Overseen {
+impl AuditState {
     fn watch(&mut self, machine: NodeId, moment: &Moment<'_>) {
         match *moment {
             Moment::Recovered(recovery) => self.recovered(machine, recovery),
@@ -385,7 +385,7 @@ impl Overseen {
 
     /// A machine's replica of a group ends: another one may take its place there.
     fn ends(&mut self, machine: NodeId, group: GroupId) {
-        let Overseen { machines, places, lost, .. } = self;
+        let AuditState { machines, places, lost, .. } = self;
         let watched = machines.entry(machine).or_default();
         watched.groups.remove(&group);
         let kept = watched.kept.clone().unwrap_or_default();
@@ -439,7 +439,7 @@ impl Overseen {
         }
         for (group, replica) in node.groups() {
             let known = watched.groups.entry(group).or_default();
-            verdict = verdict.and(known.marks.look(group, replica, known.applied, known.start));
+            verdict = verdict.and(known.marks.observe(group, replica, known.applied, known.start));
             known.status = Some(replica.status());
         }
         self.judge(verdict);
