@@ -86,12 +86,12 @@ fn check_answers(connection: &Connection, sent: &[u8], output: &[u8], reached: &
     assert!(!is_answer_cut, "half an answer");
     let mut answered = 0;
     for answer in &answers {
-        let read_op = asked.get(answered).map(Vec::as_slice);
+        let request = asked.get(answered).map(Vec::as_slice);
         match answer[1] {
-            RECORD => assert!(matches!(read_op, Some([_, PULL, ..])), "a row for {read_op:x?}"),
-            SUCCESS => assert!(read_op.is_some(), "nothing was asked"),
+            RECORD => assert!(matches!(request, Some([_, PULL, ..])), "a row for {request:x?}"),
+            SUCCESS => assert!(request.is_some(), "nothing was asked"),
             IGNORED => {
-                assert!(!matches!(read_op, Some([0xB0, RESET])), "a RESET is ignored");
+                assert!(!matches!(request, Some([0xB0, RESET])), "a RESET is ignored");
                 reached.reach("ignored");
             }
             FAILURE => {

@@ -102,7 +102,7 @@ fn chunk() -> impl Strategy<Value = Body> {
     )
 }
 
-fn question(boot: u64, number: u64) -> ReadIndexId {
+fn read_index_id(boot: u64, number: u64) -> ReadIndexId {
     ReadIndexId { boot: BootEpoch(boot), number }
 }
 
@@ -136,8 +136,8 @@ fn body() -> impl Strategy<Value = (Body, Vec<Payload>)> {
                     promise: Promise::from_millis(b as u32),
                 }),
                 5 => Body::HeartbeatReply(HeartbeatReply { round: Round(a), verified, promised: granted }),
-                6 => Body::ReadIndex(ReadIndex { question: question(a, b), mode: ReadMode::Lease }),
-                7 => Body::ReadIndexReply(ReadIndexReply { question: question(a, b), index: verified }),
+                6 => Body::ReadIndex(ReadIndex { id: read_index_id(a, b), mode: ReadMode::Lease }),
+                7 => Body::ReadIndexReply(ReadIndexReply { id: read_index_id(a, b), index: verified }),
                 8 => Body::TimeoutNow(TimeoutNow { last: position }),
                 _ => Body::SnapshotReply(SnapshotReply { position, next_offset: a }),
             }

@@ -109,7 +109,7 @@ impl Partition {
     }
 
     pub(super) fn read(&self, request: &ReadRequest) -> ReadResponse {
-        read_snapshot(&self.store, GROUP, request).expect("no request makes the store read_snapshot damaged")
+        read_snapshot(&self.store, GROUP, request).expect("no request makes the store look damaged")
     }
 
     /// The response is readable, independent of the page size, and repeated when the read set is validated.

@@ -9,7 +9,6 @@ use crate::{
         temporal,
         value::{self, DateTime, Map, Value, Zone},
     },
-    parser::show::{SHOW, TERMINATE},
 };
 
 /// An open transaction, as [`GraphAdministration::transactions`](crate::GraphAdministration::transactions) reports it.

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_client::{Client, routes::address_of, v1};
-use kotoba_coordinator::history::point_in_time::PointInTime;
+use kotoba_coordinator::past::point_in_time::PointInTime;
 use kotoba_node::backup::{
     MANIFEST, Manifest, SavedPartition, Unfinished, check_retained, erasure_notice, file_name, inspect,
     unwritable, write_anchors,

@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use kotoba_coordinator::history::point_in_time::{PointInTime, snapshot_of};
+use kotoba_coordinator::past::point_in_time::{PointInTime, snapshot_of};
 use kotoba_graph::bulk::HistoryDigest;
 use kotoba_node::{
     backup::{Backup, FirstNode, Manifest, Repartitioning, Unfinished, read_anchors, unwritable},

@@ -12,7 +12,10 @@ use kotoba_query::{IfExists, UserCommand, UserInfo};
 use kotoba_rpc::{error::ClusterError, net::credentials::Credentials, types::Role};
 use tokio::time::{sleep, timeout};
 
-use super::{TransactionManager, history::retention::unless_stopped, supervision::registry::PEER_TIMEOUT};
+use crate::{
+    manager::{TransactionManager, unless_stopped},
+    supervision::registry::PEER_TIMEOUT,
+};
 
 /// The pause between attempts to create the first admin.
 const RETRY: Duration = Duration::from_millis(500);

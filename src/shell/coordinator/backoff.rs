@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use super::PAUSE;
-
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// The pause before polling again for a leader or a lock. It grows with the wait, and so adds at most an eighth to it.
@@ -17,6 +15,9 @@ pub(super) fn after_conflicts(conflicts: u32, random: u8) -> Duration {
     let Some(doublings) = conflicts.checked_sub(2) else { return Duration::ZERO };
     Duration::from_millis(2 << doublings.min(16)).min(PAUSE_MAX) * u32::from(random) / u32::from(u8::MAX)
 }
+
+/// The pause before a retry.
+pub(crate) const PAUSE: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {

@@ -11,7 +11,7 @@ use kotoba_placement::Register;
 use kotoba_rpc::error::ClusterError;
 use tokio::time::timeout;
 
-use super::{TransactionManager, commit::proposal::RESPONSE_TIMEOUT};
+use crate::{commit::proposal::RESPONSE_TIMEOUT, manager::TransactionManager};
 
 impl TransactionManager {
     /// Returns once every write below a fresh timestamp is applied and no more can follow.

@@ -9,9 +9,10 @@ use kotoba_runtime::Step;
 use kotoba_txn::Timestamp;
 
 use crate::{
-    Transaction, TransactionManager,
     history::{erasure::Erasure, refusal},
+    manager::TransactionManager,
     statement::commands::Commands,
+    transaction::Transaction,
 };
 
 /// Holds are sent with the registers, so their number is bounded.

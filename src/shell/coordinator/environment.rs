@@ -20,7 +20,11 @@ use kotoba_query::{Index, IndexKey, SearchIndex, search::SearchView};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Attempt, Timestamp};
 
-use crate::{TransactionManager, random_bytes, read::requests::NodeTransport};
+use crate::{
+    manager::{TransactionManager, random_bytes},
+    read::requests::NodeTransport,
+    search::SearchIndexes,
+};
 
 impl Environment for TransactionManager {
     fn partition_count(&self) -> u32 {
@@ -94,7 +98,7 @@ impl Environment for TransactionManager {
         index: &'a SearchIndex,
         snapshot: Option<&'a ReadSnapshot>,
     ) -> BoxFuture<'a, Option<SearchView>> {
-        Box::pin(self.view_of(index, snapshot))
+        Box::pin(SearchIndexes::of(self).view_of(index, snapshot))
     }
 
     fn yield_now(&self) -> BoxFuture<'_, ()> {

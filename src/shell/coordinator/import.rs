@@ -21,7 +21,7 @@ use kotoba_rpc::{
 };
 use kotoba_txn::{Outcome, Timestamp, WriteScope};
 
-use crate::TransactionManager;
+use crate::manager::TransactionManager;
 
 /// The blocks of one partition.
 #[derive(Default)]

@@ -15,10 +15,12 @@ use prost::Message as _;
 use tokio::time::timeout;
 use tonic::{Request, Response};
 
-use super::{TransactionManager, read::transport::ResponseMemory};
 use crate::{
     calls::{Call, Reply, unreadable},
     contention::write_hot_keys,
+    history::History,
+    manager::TransactionManager,
+    read::transport::ResponseMemory,
     timestamp::{client::Grant, leader_window},
 };
 
@@ -136,7 +138,7 @@ impl TransactionManager {
             Call::Scrubbed => {
                 // A node without a replica learns of the erasure only while the database is active.
                 self.database().touch();
-                Ok(Reply::Scrubbed(self.scrubbed()))
+                Ok(Reply::Scrubbed(History::of(self).scrubbed()))
             }
             Call::Read { window, request } => {
                 let request =

@@ -16,8 +16,8 @@ use kotoba_txn::Timestamp;
 use tokio::time::timeout;
 
 use crate::{
-    Transaction, TransactionManager, closed::WeakSnapshot, projection::FenceCheck,
-    statement::options::BeginOptions, supervision::activity::Activity,
+    closed::WeakSnapshot, manager::TransactionManager, projection::FenceCheck,
+    statement::options::BeginOptions, supervision::activity::Activity, transaction::Transaction,
 };
 
 /// How long a weak reader waits for a timestamp of its own.

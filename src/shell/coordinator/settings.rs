@@ -7,7 +7,7 @@ use kotoba_rpc::{
     types::settings::{ClusterSettings, SETTINGS},
 };
 
-use crate::{Transaction, TransactionManager, effects::DeferredChange};
+use crate::{effects::DeferredChange, manager::TransactionManager, transaction::Transaction};
 
 impl TransactionManager {
     /// The settings as far as this node knows them.

@@ -1,7 +1,6 @@
 //! Assigns the numeric ids of single writes and imports.
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_placement::GroupIdExt as _;
 
 use crate::{
     apply::Applying,

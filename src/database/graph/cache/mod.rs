@@ -51,7 +51,6 @@ use crate::{
         seal::Seal,
         transaction::{FirstLocks, Left, ReadScope, clock_of, holders_of, left_from, split_held_key},
     },
-    transfer::cut,
 };
 
 /// Intents that are read one by one. More are found faster by a scan.

@@ -3,21 +3,15 @@
 
 use std::ops::ControlFlow;
 
-use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_consensus::raft::GroupId;
 use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
-use kotoba_txn::{self as txn, Outcome, Timestamp};
+use kotoba_txn::Timestamp;
 
-use crate::{
-    Cid,
-    apply::Applying,
-    state::{
-        changes::{self, Activation, ChangeRow},
-        horizon::{Horizon, Sweep},
-        level,
-        rows::{self, CHANGE, HELD, HISTORY, KEY_PREFIX},
-        stored::{Rows as _, Stored},
-        transaction::{parse_clock, split_held_key},
-    },
+use crate::state::{
+    changes::{self},
+    horizon::{Horizon, Sweep},
+    level,
+    rows::{self, CHANGE, HISTORY},
 };
 
 /// Whether a `Collect` entry with this horizon would have work.

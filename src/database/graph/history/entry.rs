@@ -4,15 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
-use kotoba_store::graph_store::StoreError;
-use kotoba_txn::{Outcome, Timestamp};
+use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    apply::Applying,
     model::command::{self, KIND_HISTORY, RequestId},
     state::{
-        horizon::Horizon,
         session::Request,
         transaction::{RowKey, exactly, fingerprint},
     },

@@ -11,18 +11,16 @@
 
 use std::collections::BTreeMap;
 
-use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_consensus::raft::GroupId;
 use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
-use kotoba_txn::{Outcome, Timestamp};
+use kotoba_txn::Timestamp;
 
 use crate::{
-    Cid, Kind, NodeBlock,
-    apply::Applying,
+    Cid,
     history::HistoryEntry,
     model::block::Identity,
     read::mvcc::{Found, HistoryQuery, reader::MvccReader},
     state::{
-        changes::ChangeRow,
         cursor::Cursor,
         horizon::Horizon,
         level,

@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_consensus::raft::GroupId;
 use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::{self as txn, Timestamp};
 
 use crate::state::{
     cursor::{Cursor, Row},
-    level,
     rows::{self, CLOCK, HELD},
     transaction::{FirstLocks, Intent, clock_of, first_locks, parse_clock, split_held_key},
 };

@@ -8,12 +8,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
 use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
-use kotoba_txn::{Holder, ReadKeys, Timestamp, Validity};
+use kotoba_txn::{Holder, ReadKeys, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Cid,
-    apply::Applying,
     model::block::{Identity, is_tombstone},
     read::{
         conflict::{Subject, Versions},

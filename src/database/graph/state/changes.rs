@@ -13,7 +13,6 @@ use kotoba_txn::Timestamp;
 
 use crate::{
     Cid, Kind,
-    read::conflict::{Subject, Versions},
     state::{
         cursor::{Cursor, Row},
         rows::{self, CHANGE, KEY_PREFIX, When},

@@ -7,16 +7,12 @@
 use std::{fmt, str::FromStr};
 
 use bytes::Bytes;
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
-use kotoba_placement::GroupIdExt as _;
 use kotoba_store::graph_store::{ReadView, StoreError};
-use kotoba_txn::{Rows as _, Timestamp};
+use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    apply::Applying,
     model::command::{self, KIND_PREAMBLE},
     state::rows::{self, USER},
 };

@@ -6,19 +6,15 @@
 
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
-use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
-use kotoba_txn::{self as txn, Outcome};
+use kotoba_store::graph_store::{ReadView, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Block, Change, Cid, Receipt, RequestId,
-    apply::Applying,
+    Block, Change, RequestId,
     model::command::{self, Fingerprint, KIND_COMMIT_HEADER, KIND_DEFINE},
     state::{
-        rows::{self, GUARD, INTENT},
-        session::{Admission, Request, Sessions},
-        single::Report,
-        transaction::{Entry, HELD_AT_ONCE, Intent},
+        rows::{self, GUARD},
+        session::Request,
     },
 };
 

@@ -21,7 +21,7 @@ use std::{
 
 use bytes::Bytes;
 use data_encoding::{Encoding, Specification};
-use kotoba_base::{level::FeatureLevel, limits::PARTITIONS_MAX};
+use kotoba_base::limits::PARTITIONS_MAX;
 use kotoba_consensus::raft::GroupId;
 use kotoba_placement::{GroupIdExt as _, PartitionId};
 use kotoba_store::graph_store::{Batch, GraphStore, KeyRange, Known, Order, ReadView, StoreError};
@@ -29,11 +29,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     Block, Cid, EdgeBlock, Kind, Marks, NodeBlock, Properties,
-    apply::Applying,
     state::{
         cursor::Cursor,
-        digest::row_sum,
-        overlay::Before,
         rows::{self, EDGE, KEY_PREFIX, NEXT_ID, NODE, NUMERIC_ID, OUT},
         stored::Stored,
     },

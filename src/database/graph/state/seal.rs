@@ -4,17 +4,15 @@
 //! counts on that. Other commands have no effect and no outcome.
 
 use bytes::Bytes;
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
-use kotoba_placement::{GroupIdExt as _, database::SealEpoch};
+use kotoba_placement::database::SealEpoch;
 use kotoba_store::graph_store::{ReadView, StoreError};
-use kotoba_txn::{self as txn, Outcome, Timestamp};
+use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    apply::Applying,
     model::command::{self, KIND_SEAL},
-    state::{rows, transaction::Entry},
+    state::rows,
 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

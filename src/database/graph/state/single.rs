@@ -2,24 +2,17 @@
 
 use bytes::Bytes;
 use kotoba_base::limits::LABEL_BYTES_MAX;
-use kotoba_consensus::raft::GroupId;
-use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Block, Change, Cid, Generation, GraphOperation, Marks, OperationError, Outcome,
+    Block, Change, GraphOperation, Marks, OperationError, Outcome,
     model::{
         command::{self, Fingerprint, KIND_EXTRAS, VERSION},
         operation::check_label,
         outcome::{decode_outcome, encode_outcome},
     },
-    read::{live_generation_of, mvcc::reader::MvccReader},
-    state::{
-        commit::Preamble,
-        rows::{self, INTENT, NODE},
-        transaction::Intent,
-    },
+    state::commit::Preamble,
 };
 
 /// The most labels and types in one operation.

@@ -6,21 +6,18 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::Read,
-    ops::ControlFlow,
 };
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_store::graph_store::{KeyRange, Order, StoreError};
-use kotoba_txn::{self as txn, Timestamp};
+use kotoba_store::graph_store::StoreError;
+use kotoba_txn::Timestamp;
 
 use crate::{
     model::{block::is_tombstone, command::Fingerprint},
-    read::closed::complete_below,
     state::{
         content,
-        cursor::{Cursor, Row},
         guard::Defined,
         horizon::{Horizon, check_snapshot},
         level,
@@ -30,7 +27,7 @@ use crate::{
         },
         session,
         single::Report,
-        transaction::{FirstLocks, Intent, clock_of, first_locks, parse_clock, split_held_key},
+        transaction::parse_clock,
     },
     transfer::snapshot::{self, ImportError},
 };

@@ -1,6 +1,6 @@
 //! The comparison operators, and the tests on texts.
 
-use std::{cmp::Ordering, fmt::Write as _};
+use std::cmp::Ordering;
 
 use crate::{
     eval::Environment,

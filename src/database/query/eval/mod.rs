@@ -29,13 +29,12 @@ pub(crate) use self::{
 };
 use crate::{
     model::{
-        compare::{equal, order},
+        compare::equal,
         error::Error,
         excerpt::excerpt,
         temporal,
         text::{self, kind_name},
         value::{Map, Value},
-        value_type,
     },
     parser::ast::Comparison,
     plan::{Expr, ProjectedEntry, Slot},

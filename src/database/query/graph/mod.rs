@@ -9,8 +9,6 @@ pub(crate) mod schema;
 mod sorted_scan;
 mod writes;
 
-use std::fmt;
-
 pub use self::{
     administration::GraphAdministration,
     forwarding::BoxFuture,
@@ -21,7 +19,6 @@ pub use self::{
     writes::GraphWrites,
 };
 pub(crate) use self::{forwarding::DynGraph, precise::Condition};
-use crate::model::error::Error;
 
 /// One transaction's view of the graph: a snapshot with the transaction's own writes. A type is a graph if it implements the five
 /// parts, of which [`GraphAdministration`] and [`GraphHost`] require no method.

@@ -7,7 +7,6 @@ use crate::{
         error::{Error, Failure},
         schema::{Index, SchemaChange},
         search_index::SearchIndex,
-        value::{Node, Value},
     },
     search::SearchView,
 };

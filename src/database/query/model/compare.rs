@@ -6,12 +6,9 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
-    model::{
-        temporal,
-        value::{Duration, Value},
-    },
-    parser::ast::Comparison,
+use crate::model::{
+    temporal,
+    value::{Duration, Value},
 };
 
 /// Cypher's `=`. `None`: the result is unknown, because of a null.

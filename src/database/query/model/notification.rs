@@ -1,17 +1,9 @@
 //! Notifications: what is suspicious about a statement that works. Where Neo4j has the same, the codes and texts are its own, which
 //! tools match.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::sync::Arc;
 
-use crate::{
-    binder::checks::{cartesian_product, old_value},
-    graph::{DynGraph, Schema},
-    model::{error::Position, excerpt::excerpt},
-    parser::offset_of_name,
-};
+use crate::model::error::Position;
 
 /// Notifications of one statement beyond which further ones are dropped.
 pub(crate) const NOTIFICATIONS_MAX: usize = 16;

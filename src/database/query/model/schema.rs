@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::{
-    graph::schema::Schema,
-    model::{
-        error::Failure,
-        value::{Node, Relationship, Value},
-    },
+use crate::model::{
+    error::Failure,
+    value::{Node, Value},
 };
 
 /// An index or constraint on the properties of one label.

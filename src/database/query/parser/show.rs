@@ -8,10 +8,7 @@ use super::{
     cursor::Cursor,
     lexer::Token,
 };
-use crate::{
-    Error, Value,
-    transactions::{show, terminate},
-};
+use crate::{Error, Value};
 
 /// The columns of `SHOW DATABASES` without `YIELD`.
 const DATABASE_COLUMNS: usize = 13;

@@ -29,6 +29,28 @@ use std::{collections::BTreeSet, sync::Arc};
 
 pub use self::benefit::Benefit;
 pub use self::describe::Description;
+pub(crate) use crate::plan::{
+    describe::describe,
+    estimates::estimate_rows,
+    expression::{Expr, ProjectedEntry},
+    join_order::Planner,
+    liveness::live_slots,
+    names::Names,
+    optimizer::{
+        Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, limit_search, narrow,
+        plan_for_projection, properties_read, push_down, use_sorted_scans,
+    },
+    paging::{order_pages, saturating_sum},
+    path_search::{PathPart, PathSearch, Repetition},
+    pattern::{
+        Page, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery,
+        SubqueryCondition,
+    },
+    projected::{IndexOrder, IndexScan, Projected, Scan, Seek, Traversal},
+    row_order::{RowOrder, keep_row_order},
+    slot_set::SlotSet,
+    statistics::Statistics,
+};
 use crate::{
     eval::{Aggregate, AggregateKind},
     fragment::Fragment,
@@ -40,31 +62,6 @@ use crate::{
     },
     parser::ast::{Length, OnError, Shortest},
     procedures::Procedure,
-};
-pub(crate) use crate::{
-    plan::{
-        describe::describe,
-        estimates::estimate_rows,
-        expression::{Expr, ProjectedEntry},
-        join_order::Planner,
-        liveness::live_slots,
-        names::Names,
-        optimizer::{
-            Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, limit_search,
-            narrow, plan_for_projection, properties_read, push_down, use_sorted_scans,
-        },
-        paging::{order_pages, saturating_sum},
-        path_search::{PathPart, PathSearch, Repetition},
-        pattern::{
-            Page, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery,
-            SubqueryCondition,
-        },
-        projected::{IndexOrder, IndexScan, Projected, Scan, Seek, Traversal},
-        row_order::{RowOrder, keep_row_order},
-        slot_set::SlotSet,
-        statistics::Statistics,
-    },
-    projection::lookup::near_ends,
 };
 
 /// A value's index in a row.

@@ -5,10 +5,7 @@ use std::sync::Arc;
 use kotoba_base::hashed::HashMap;
 
 use crate::{
-    graph::GraphReads,
     model::{
-        error::Failure,
-        requests::NodeFilter,
         schema::EntityKind,
         value::{NodeId, Relationship, Value},
     },

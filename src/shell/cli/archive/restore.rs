@@ -9,7 +9,7 @@ use std::{
 
 use clap::Args;
 use kotoba_archive::{Catalog, Fetched, Folder, Segment};
-use kotoba_coordinator::history::point_in_time::{PointInTime, snapshot_of};
+use kotoba_coordinator::past::point_in_time::{PointInTime, snapshot_of};
 use kotoba_node::{
     backup::{Backup, MANIFEST, Unfinished},
     data_dir::identity,

@@ -20,7 +20,10 @@ use tokio::{
 
 use super::{ArchiveService, IDLE_AFTER, source::LayoutSource, status::JobProgress};
 use crate::{
-    Databases, TransactionManager, history::retention::unless_stopped, supervision::drain::stopping,
+    Databases,
+    archive::erasures::ErasureRecorder,
+    manager::{TransactionManager, unless_stopped},
+    supervision::drain::stopping,
 };
 
 /// Databases that a stopping node archives at once.
@@ -76,7 +79,9 @@ impl Databases {
 
     /// Archives a database's erasures, so that no restore returns their data. Returns whether that has succeeded within `limit`.
     pub(crate) async fn archive_erasures(&self, home: &Arc<TransactionManager>, limit: Duration) -> bool {
-        let Some(service) = self.archive.get().filter(|_| home.has_erasure_log()) else { return true };
+        let Some(service) = self.archive.get().filter(|_| ErasureRecorder::of(home).has_erasure_log()) else {
+            return true;
+        };
         matches!(timeout(limit, Box::pin(service.flush(home))).await, Ok(Ok(())))
     }
 

@@ -12,7 +12,7 @@ use kotoba_runtime::clock;
 use tokio::time::{Instant, sleep};
 
 use super::{ArchiveService, IDLE_AFTER, TICK, source::LayoutSource, status::Task};
-use crate::{TransactionManager, history::retention::unless_stopped};
+use crate::manager::{TransactionManager, unless_stopped};
 
 pub(super) fn is_archived_here(home: &Arc<TransactionManager>) -> bool {
     home.database().phase() != Phase::Purged && home.current().router.routing.leads(GroupId::META)

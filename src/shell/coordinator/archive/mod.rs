@@ -3,10 +3,12 @@
 //! | module | role |
 //! |---|---|
 //! | `job` | the rounds and the upkeep of one database |
+//! | `erasures` | the log of erasures that the backups still need |
 //! | `flush` | the last round before a stop or a purge |
 //! | `source` | what an archiver reads of a database |
 //! | `status` | lags, errors and losses |
 
+pub(crate) mod erasures;
 mod flush;
 mod job;
 mod source;
@@ -33,7 +35,10 @@ use self::{
     job::{Job, is_archived_here},
     status::{JobProgress, Task},
 };
-use crate::{Databases, TransactionManager, history::retention::unless_stopped};
+use crate::{
+    Databases,
+    manager::{TransactionManager, unless_stopped},
+};
 
 const TICK: Duration = Duration::from_secs(1);
 /// A non-default database that issues no timestamp for this long is read only rarely, so that it can hibernate.

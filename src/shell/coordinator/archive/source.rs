@@ -1,16 +1,13 @@
 //! What the archiver reads of a database, and how erasures reach it.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use futures_util::future::try_join_all;
 use kotoba_archive::{ErasureLog, Metadata, Pending, PendingErasure, Source, Tick};
 use kotoba_graph::{
     archive::Selection,
     copy::{Page, PageReply, PageRequest, Pass},
-    mvcc::{HistoryQuery, Identity, ReadOp},
+    mvcc::{HistoryQuery, ReadOp},
     transaction::Entry,
 };
 use kotoba_isolation::recovery;
@@ -21,11 +18,9 @@ use kotoba_placement::{
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{clock, left};
 use kotoba_txn::Timestamp;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
-use crate::TransactionManager;
-
-const ROOM_POLL: Duration = Duration::from_millis(250);
+use crate::{archive::erasures::ErasureRecorder, databases::Partitions, manager::TransactionManager};
 
 pub(super) struct LayoutSource(pub(super) Arc<TransactionManager>);
 
@@ -38,7 +33,7 @@ impl Source for LayoutSource {
         Box::pin(async move {
             let (manager, until) = (&self.0, self.0.router.deadline());
             // An empty log, unlike none, has every node record its erasures.
-            if !manager.has_erasure_log() {
+            if !ErasureRecorder::of(manager).has_erasure_log() {
                 self.forget(Vec::new()).await?;
             }
             let seal = self.seal(until).await?;
@@ -62,7 +57,7 @@ impl Source for LayoutSource {
         Box::pin(async move {
             let request =
                 PageRequest { copy: self.0.layout().id, pass: Pass::Archive(selection), after, sealed: None };
-            match self.0.read_page(partition, &request).await? {
+            match Partitions::of(&self.0).read_page(partition, &request).await? {
                 PageReply::Page(page) => Ok(page),
                 reply => {
                     Err(ClusterError::new(ErrorCode::Internal, format!("a page of the archive is {reply:?}")))
@@ -153,7 +148,7 @@ impl LayoutSource {
             sealed: Some(epoch),
         };
         loop {
-            match manager.read_page(partition, &probe).await? {
+            match Partitions::of(manager).read_page(partition, &probe).await? {
                 PageReply::Page(_) => return Ok(()),
                 PageReply::Locked(holders) => {
                     let abort = |holder| recovery::abort(&*manager.intents, partition, holder);
@@ -168,56 +163,5 @@ impl LayoutSource {
                 }
             }
         }
-    }
-}
-
-impl TransactionManager {
-    pub(crate) fn has_erasure_log(&self) -> bool {
-        !self.database().registers().get(Register::Erasures).is_empty()
-    }
-
-    /// Logs an erasure for the archive before it begins, and again when it has ended.
-    pub(crate) async fn with_erasure_logged(
-        self: &Arc<Self>,
-        entities: Vec<Identity>,
-        erasing: Pending<'_, ()>,
-    ) -> Result<(), ClusterError> {
-        if !self.has_erasure_log() && self.databases()?.archive.get().is_none() {
-            return erasing.await;
-        }
-        let id = self.timestamps.allocate_commit_timestamp(self.router.deadline()).await?;
-        let (home, erasure) = (self.home(), PendingErasure { id, is_complete: false, entities });
-        home.log_erasure(&erasure).await?;
-        erasing.await?;
-        if home.has_erasure_log() {
-            home.log_erasure(&PendingErasure { is_complete: true, ..erasure }).await?;
-        }
-        Ok(())
-    }
-
-    async fn log_erasure(&self, erasure: &PendingErasure) -> Result<(), ClusterError> {
-        let until = self.proposer.large_step_deadline();
-        let change =
-            |bytes: &[u8]| ErasureLog::decode(bytes).map(|mut log| log.record(erasure).then(|| log.encode()));
-        while !self.registers.change_register(Register::Erasures, change).await? {
-            if left(until).is_zero() && self.databases()?.archive.get().is_none() {
-                tracing::warn!(
-                    "erasures are no longer kept for the former archive, so a restore from it brings their data back"
-                );
-                return self
-                    .registers
-                    .change_register(Register::Erasures, |_| Ok(Some(Vec::new())))
-                    .await
-                    .map(drop);
-            }
-            if left(until).is_zero() {
-                return Err(ClusterError::new(
-                    ErrorCode::Busy,
-                    "too many erasures wait for the archive: see `status` for its error",
-                ));
-            }
-            sleep(ROOM_POLL).await;
-        }
-        Ok(())
     }
 }

@@ -15,7 +15,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
 use super::{proposal::Committer, two_phase::TwoPhaseCommit};
-use crate::{Transaction, effects::DeferredChange};
+use crate::{effects::DeferredChange, transaction::Transaction};
 
 /// A one-phase commit takes its partition's clock as its timestamp. That clock may lag this much, so the commit time is right to 100 ms.
 const TIMESTAMP_AGE_MAX: Duration = Duration::from_millis(80);

@@ -11,7 +11,7 @@ use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::timeout;
 
 use super::proposal::{Committer, in_session};
-use crate::Transaction;
+use crate::transaction::Transaction;
 
 impl Transaction {
     /// Returns the commit timestamp. `None`: nothing has happened, and the caller falls back to the ordinary commit.

@@ -26,7 +26,7 @@ use kotoba_rpc::{
 };
 use tokio::sync::mpsc;
 
-use crate::{Transaction, TransactionManager};
+use crate::{manager::TransactionManager, transaction::Transaction};
 
 /// The maximum number of operations in one transaction.
 const OPERATIONS_MAX: usize = 256;

@@ -29,7 +29,7 @@ use super::{
     cleanup_schedule::Commit,
     proposal::{Committer, in_session},
 };
-use crate::{TransactionManager, locks::resolver::lock_timeout, supervision::activity::Activity};
+use crate::{locks::resolver::lock_timeout, manager::TransactionManager, supervision::activity::Activity};
 
 /// A commit that writes more bytes or has read more entities renews its locks. A small one is quick unless a partition is unavailable, and
 /// should then let its locks expire.

@@ -25,7 +25,7 @@ use kotoba_txn::{Attempt, Footprint};
 
 use self::lease::Lease;
 pub(super) use self::service::{LockRequest, LockService, LockState, read_hot_keys, write_hot_keys};
-use super::{Transaction, supervision::activity::Activity};
+use crate::{supervision::activity::Activity, transaction::Transaction};
 
 /// A transaction that loses a conflict after this long would probably lose the next one too.
 const LONG_TRANSACTION: Duration = Duration::from_millis(250);

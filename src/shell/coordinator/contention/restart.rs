@@ -13,7 +13,7 @@ use kotoba_query::{Context, Effect, Error, Map, Statement};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Footprint;
 
-use crate::{Transaction, statement::results::Buffer};
+use crate::{statement::results::Buffer, transaction::Transaction};
 
 /// Rows of a read-only statement beyond which it is streamed, and cannot be restarted.
 const READ_ROWS_MAX: usize = 1024;

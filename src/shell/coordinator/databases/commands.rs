@@ -25,11 +25,11 @@ use kotoba_runtime::clock;
 use tokio::time::{sleep, timeout};
 
 use super::Databases;
-use crate::{PAUSE, TransactionManager};
+use crate::{backoff::PAUSE, databases::Partitions, manager::TransactionManager};
 
-pub(super) const ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
+pub(crate) const ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
 /// How long a command without `WAIT` waits for its database.
-pub(super) const DEFAULT_WAIT: Duration = Duration::from_secs(30);
+pub(crate) const DEFAULT_WAIT: Duration = Duration::from_secs(30);
 /// A century. Longer times in commands and settings are capped to this.
 const SECONDS_MAX: u64 = 100 * 365 * 86_400;
 
@@ -138,7 +138,9 @@ impl Databases {
             _ => None,
         };
         let origin = async || match &source {
-            Some((source, _)) => source.current().branch_source(past).await.map(Some).map_err(failure),
+            Some((source, _)) => {
+                Partitions::of(&source.current()).branch_source(past).await.map(Some).map_err(failure)
+            }
             None => Ok(None),
         };
         let has_switched = |origin: Option<(CopySource, u64)>| {
@@ -225,7 +227,10 @@ impl Databases {
             (Some(count), target)
                 if target.and_then(|target| directory.partitions(target)) != Some(count) =>
             {
-                let source = (CopySource::Own(database.layout), manager.last_index().await.map_err(failure)?);
+                let source = (
+                    CopySource::Own(database.layout),
+                    Partitions::of(&manager).last_index().await.map_err(failure)?,
+                );
                 self.change(&|meta, _| Step::Repartition(id, self.place(meta, count, Some(source))))
                     .await
                     .map_err(failure)?
@@ -243,7 +248,7 @@ impl Databases {
     }
 
     /// Without a `WAIT` this takes as long as the copy does.
-    pub(super) async fn wait_for_copy(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
+    pub(crate) async fn wait_for_copy(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
         if wait == Wait::No {
             return Ok(());
         }
@@ -269,7 +274,7 @@ impl Databases {
     }
 
     /// Waits for work of the meta group's leader, for ever unless the command has a `WAIT`.
-    pub(super) async fn wait_until(
+    pub(crate) async fn wait_until(
         &self,
         work: &str,
         wait: Wait,
@@ -285,7 +290,7 @@ impl Databases {
     }
 
     /// The expiry time of a database that is dropped now, for `SHOW DROPPED DATABASES`. Only a destroyed database has 0.
-    pub(super) fn kept_until(&self) -> u64 {
+    pub(crate) fn kept_until(&self) -> u64 {
         let kept = self.default.settings().keep_dropped().as_secs().min(SECONDS_MAX);
         (clock::time_of_day().as_secs() + kept).max(1)
     }
@@ -341,7 +346,7 @@ impl Databases {
     }
 
     /// Drives a database's job. The meta group's leader resumes any unfinished part.
-    pub(super) async fn wait_for(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
+    pub(crate) async fn wait_for(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
         let limit = match wait {
             Wait::No => return Ok(()),
             Wait::Default => DEFAULT_WAIT,
@@ -378,12 +383,12 @@ impl Databases {
     }
 }
 
-pub(super) fn partition_count(verb: &str, name: &str, count: u64) -> Result<u32, Failure> {
+pub(crate) fn partition_count(verb: &str, name: &str, count: u64) -> Result<u32, Failure> {
     let count = u32::try_from(count).ok().filter(|count| (1..=DATABASE_PARTITIONS_MAX).contains(count));
     count.ok_or_else(|| refusal(verb, name, DatabaseRefusal::PartitionCount))
 }
 
-pub(super) fn configured(before: DatabaseOptions, options: Options) -> DatabaseOptions {
+pub(crate) fn configured(before: DatabaseOptions, options: Options) -> DatabaseOptions {
     DatabaseOptions {
         quota_bytes: options
             .quota_mib
@@ -410,6 +415,6 @@ fn not_dropped(name: &str) -> Failure {
     }
 }
 
-pub(super) fn unsupported(message: &str) -> Failure {
+pub(crate) fn unsupported(message: &str) -> Failure {
     Failure { code: Error::UNSUPPORTED_ADMINISTRATION, message: message.into() }
 }

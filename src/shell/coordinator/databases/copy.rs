@@ -24,7 +24,9 @@ use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Databases;
-use crate::{TransactionManager, read::remote::RemoteRequest, schema::inherited};
+use crate::{
+    databases::Partitions, manager::TransactionManager, read::remote::RemoteRequest, schema::inherited,
+};
 
 /// Each checkpoint flushes every node's store.
 const CHECKPOINT_SECONDS: u64 = 5;
@@ -50,7 +52,7 @@ struct Driver<'a> {
 
 impl Databases {
     /// Returns when the copy has ended, or has to begin again from its checkpoint.
-    pub(super) async fn copy(self: &Arc<Self>, job: CopyJob) -> Result<(), ClusterError> {
+    pub(crate) async fn copy(self: &Arc<Self>, job: CopyJob) -> Result<(), ClusterError> {
         for _ in 0..SWITCH_ATTEMPTS {
             let Some(job) = self.directory().copy_to(job.target).cloned() else { return Ok(()) };
             if Box::pin(self.attempt_copy(job)).await?.is_break() {
@@ -94,7 +96,7 @@ impl Databases {
     }
 
     /// Begins a copy again, from its source's current layout.
-    pub(super) async fn restart(self: &Arc<Self>, job: &CopyJob) -> Result<(), ClusterError> {
+    pub(crate) async fn restart(self: &Arc<Self>, job: &CopyJob) -> Result<(), ClusterError> {
         let (directory, target) = (self.directory(), self.for_peer(job.target)?);
         let id = match job.source {
             CopySource::Own(_) => Some(target.database().id),
@@ -103,9 +105,9 @@ impl Databases {
         let Some(source) = id.and_then(|id| self.get(directory.get(id)?.layout)) else { return Ok(()) };
         let origin = match job.source {
             CopySource::Branch { below, is_past, .. } => {
-                source.branch_source(is_past.then_some(Timestamp(below))).await?
+                Partitions::of(&source).branch_source(is_past.then_some(Timestamp(below))).await?
             }
-            own => (own, source.last_index().await?),
+            own => (own, Partitions::of(&source).last_index().await?),
         };
         let restart = |meta: &MetaState, _: &Directory| {
             DatabaseCommand::Restart(job.target, self.place(meta, target.layout().partitions, Some(origin)))
@@ -116,7 +118,7 @@ impl Databases {
         }
     }
 
-    pub(super) async fn cancel(&self, target: LayoutId, why: &str) -> Result<(), ClusterError> {
+    pub(crate) async fn cancel(&self, target: LayoutId, why: &str) -> Result<(), ClusterError> {
         if self.propose(DatabaseCommand::Cancel(target, why.to_owned())).await? {
             tracing::warn!("the copy into layout {} is cancelled: {why}", target.0);
         }
@@ -124,7 +126,7 @@ impl Databases {
     }
 
     /// Opens a new database that is completely loaded. It takes over neither users, settings nor holds.
-    pub(super) async fn open_copy(
+    pub(crate) async fn open_copy(
         self: &Arc<Self>,
         target: LayoutId,
         mut state: ControlState,
@@ -151,7 +153,7 @@ impl Databases {
         }
         let manager = self.for_peer(target)?;
         let constraints = inherited::constraints_of(&state.registers, manager.layout().partitions)?;
-        let loaded = manager.load_entries(&constraints.encode()).await;
+        let loaded = Partitions::of(&manager).load_entries(&constraints.encode()).await;
         // The partitions refuse a load once another coordinator has opened them.
         if loaded.is_err() && self.catch_up().await.map(|()| self.directory().copy_to(target).is_some())? {
             return loaded;
@@ -168,15 +170,15 @@ impl Databases {
     }
 }
 
-impl TransactionManager {
+impl Partitions<'_> {
     /// The source of a branch at a past snapshot, or at the present one.
-    pub(super) async fn branch_source(
-        &self,
+    pub(crate) async fn branch_source(
+        self,
         past: Option<Timestamp>,
     ) -> Result<(CopySource, u64), ClusterError> {
-        let now = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
+        let now = self.manager.timestamps.allocate_timestamp(self.manager.router.deadline()).await?;
         let source = CopySource::Branch {
-            layout: self.layout().id,
+            layout: self.manager.layout().id,
             below: past.unwrap_or(now).0,
             is_past: past.is_some(),
         };
@@ -217,17 +219,17 @@ impl Driver<'_> {
         match step {
             Step::Pin => {
                 let now = source.timestamps.allocate_timestamp(source.router.deadline()).await?;
-                source.propose_everywhere(CopyEntry::Pin(copy, now).encode()).await?;
+                Partitions::of(source).propose_everywhere(CopyEntry::Pin(copy, now).encode()).await?;
             }
             Step::Read(requests) => {
                 let reading = requests.iter().map(|(partition, request)| {
-                    if request.pass == Pass::Loaded { &self.target } else { source }
+                    Partitions::of(if request.pass == Pass::Loaded { &self.target } else { source })
                         .read_page(*partition, request)
                 });
                 let replies = try_join_all(Vec::from_iter(reading)).await?;
                 self.copier.on_pages(replies);
             }
-            Step::Write(entries) => self.target.load_entries(entries).await?,
+            Step::Write(entries) => Partitions::of(&self.target).load_entries(entries).await?,
             Step::Checkpoint(checkpoint)
                 if self.checkpointed.elapsed().as_secs() >= bound!(CHECKPOINT_SECONDS, 0) =>
             {
@@ -265,7 +267,7 @@ impl Driver<'_> {
             return Ok(ControlFlow::Break(()));
         };
         // Even targets without data must have leaders before clients wait for them.
-        self.target.last_index().await?;
+        Partitions::of(&self.target).last_index().await?;
         if !databases.propose(DatabaseCommand::Pause(self.job.target, online.epoch)).await? {
             return Ok(ControlFlow::Break(()));
         }
@@ -280,7 +282,7 @@ impl Driver<'_> {
         join_all(Vec::from_iter(source.router.peers.connected().into_iter().map(notify))).await;
         let (epoch, now) =
             (online.epoch.next(true), source.timestamps.allocate_timestamp(source.router.deadline()).await?);
-        source.seal(epoch, now.including()).await?;
+        Partitions::of(source).seal(epoch, now.including()).await?;
         self.copier.on_sealed(epoch);
         Ok(ControlFlow::Continue(()))
     }
@@ -299,7 +301,7 @@ impl Driver<'_> {
         rewind_schema(&mut state.registers, Timestamp(below))?;
         databases.open_copy(target, state).await?;
         // If this fails, collection releases them.
-        source
+        Partitions::of(source)
             .propose_everywhere(
                 CopyEntry::Release(databases.directory().oldest_copy_from(source.layout().id)).encode(),
             )

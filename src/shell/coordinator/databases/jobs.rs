@@ -18,7 +18,7 @@ use kotoba_txn::Timestamp;
 use tokio::time::timeout;
 
 use super::Databases;
-use crate::{TransactionManager, random_bytes};
+use crate::{databases::Partitions, manager::random_bytes};
 
 impl Databases {
     /// Learns of every change of the directory that was acknowledged before the call.
@@ -34,7 +34,7 @@ impl Databases {
     }
 
     /// Makes a change. `command` is called again after a concurrent one.
-    pub(super) async fn change(
+    pub(crate) async fn change(
         &self,
         command: &(dyn Fn(&MetaState, &Directory) -> DatabaseCommand + Sync),
     ) -> Result<Result<(), DatabaseRefusal>, ClusterError> {
@@ -62,12 +62,12 @@ impl Databases {
     }
 
     /// Returns false after a refusal, which means that another node has taken the step or made it obsolete.
-    pub(super) async fn propose(&self, command: DatabaseCommand) -> Result<bool, ClusterError> {
+    pub(crate) async fn propose(&self, command: DatabaseCommand) -> Result<bool, ClusterError> {
         Ok(self.change(&|_, _| command.clone()).await?.is_ok())
     }
 
     /// Places a new layout on the nodes that are fit.
-    pub(super) fn place(
+    pub(crate) fn place(
         &self,
         meta: &MetaState,
         partitions: u32,
@@ -81,7 +81,7 @@ impl Databases {
     }
 
     /// Runs a database's job as far as it can go now. Only the meta group's leader runs that of a copy or a replacement.
-    pub(super) async fn finish(
+    pub(crate) async fn finish(
         self: &Arc<Self>,
         id: DatabaseId,
         takes_copies: bool,
@@ -93,13 +93,13 @@ impl Databases {
                     let inheritance =
                         self.directory().get(id).and_then(|database| database.inheritance.clone());
                     if epoch.is_sealed() {
-                        manager.seal(epoch, Timestamp::ZERO).await?;
+                        Partitions::of(&manager).seal(epoch, Timestamp::ZERO).await?;
                         Box::pin(self.inherit_roles(id)).await?;
                     } else {
                         if epoch == SealEpoch::default() {
-                            Box::pin(manager.take_default_retention()).await?;
+                            Box::pin(Partitions::of(&manager).take_default_retention()).await?;
                         }
-                        manager.unseal(epoch, inheritance).await?;
+                        Partitions::of(&manager).unseal(epoch, inheritance).await?;
                     }
                     self.propose(DatabaseCommand::Finish(id, epoch)).await?;
                 }
@@ -136,11 +136,11 @@ impl Databases {
         Ok(())
     }
 
-    pub(super) fn next_step(&self, id: DatabaseId) -> Option<JobStep> {
+    pub(crate) fn next_step(&self, id: DatabaseId) -> Option<JobStep> {
         self.directory().next_step(id, self.now())
     }
 
-    pub(super) fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         let has_lineage = self.default.router.handle.shared.level() >= FeatureLevel::LINEAGE;
         Now {
             unix: clock::time_of_day().as_secs(),
@@ -149,40 +149,42 @@ impl Databases {
     }
 
     /// Brings [`Now::uptime`] up to date, and has the meta group record it.
-    pub(super) async fn refresh_uptime(&self) -> Result<u64, ClusterError> {
+    pub(crate) async fn refresh_uptime(&self) -> Result<u64, ClusterError> {
         let now = self.default.timestamps.allocate_timestamp(self.default.router.deadline()).await?;
         self.default.database().learn_timestamp(now);
         Ok(now.0)
     }
 }
 
-impl TransactionManager {
-    pub(super) async fn seal(&self, epoch: SealEpoch, timestamp: Timestamp) -> Result<(), ClusterError> {
+impl Partitions<'_> {
+    pub(crate) async fn seal(self, epoch: SealEpoch, timestamp: Timestamp) -> Result<(), ClusterError> {
         self.propose_everywhere(Seal { epoch, timestamp }.entry()).await
     }
 
     /// Gives a new database the cluster's `default_retention`, unless it has a policy already.
-    async fn take_default_retention(self: &Arc<Self>) -> Result<(), ClusterError> {
-        let Some(period) = self.settings().default_retention() else { return Ok(()) };
+    async fn take_default_retention(self) -> Result<(), ClusterError> {
+        let Some(period) = self.manager.settings().default_retention() else { return Ok(()) };
         let mut retention = Retention::default();
         retention.period = Some(period.as_micros().try_into().unwrap_or(u64::MAX));
         let set = |stored: &[u8]| Ok(stored.is_empty().then(|| retention.encode()));
-        self.home().registers.change_register(Register::Retention, set).await.map(drop)
+        self.manager.home().registers.change_register(Register::Retention, set).await.map(drop)
     }
 
     /// Opens the partitions above every timestamp that was issued for their sources.
     async fn unseal(
-        &self,
+        self,
         epoch: SealEpoch,
         inheritance: Option<Box<ControlState>>,
     ) -> Result<(), ClusterError> {
         if let Some(state) = inheritance {
             let outcome = || async {
-                (self.read_control().await && self.database().reserved.load(Ordering::Acquire) > 0)
+                (self.manager.read_control().await
+                    && self.manager.database().reserved.load(Ordering::Acquire) > 0)
                     .then_some(true)
             };
-            self.registers.propose_until(&LevelCommand::Inherit(state), outcome).await?;
+            self.manager.registers.propose_until(&LevelCommand::Inherit(state), outcome).await?;
         }
-        self.seal(epoch, self.timestamps.allocate_timestamp(self.router.deadline()).await?).await
+        self.seal(epoch, self.manager.timestamps.allocate_timestamp(self.manager.router.deadline()).await?)
+            .await
     }
 }

@@ -16,7 +16,7 @@ use kotoba_rpc::{
 };
 
 use super::Databases;
-use crate::statement::autocommit::to_cluster_error;
+use crate::{databases::Partitions, statement::autocommit::to_cluster_error};
 
 impl Databases {
     /// Returns the layout that waits for the backup.
@@ -66,7 +66,7 @@ impl Databases {
                 postcard::from_bytes(records).map_err(|_| errors::malformed("the records cannot be read"))?;
             let mut entries = Entries::new(1, target.layout().partitions);
             records.into_iter().for_each(|record| entries.add(PartitionId(0), record));
-            target.load_entries(&entries.encode()).await
+            Partitions::of(&target).load_entries(&entries.encode()).await
         })
     }
 

@@ -5,7 +5,6 @@
 //! | `commands` | `CREATE DATABASE` and its like |
 //! | `transaction` | keeps those and the commands about users for the commit |
 //! | `listing` | `SHOW DATABASES` |
-//! | `layouts` | moves clients to the current layout |
 //! | `copy` | drives branches and repartitioning |
 //! | `replacement` | drives `CREATE OR REPLACE DATABASE` |
 //! | `load` | takes a backup from a client |
@@ -17,60 +16,48 @@
 mod commands;
 mod copy;
 mod jobs;
-mod layouts;
 mod listing;
 mod load;
 mod pages;
 mod quota;
 mod replacement;
-mod supervisor;
+pub(crate) mod supervisor;
 pub(crate) mod transaction;
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, Weak},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
-use futures_util::future::{BoxFuture, join};
-use kotoba_node::{
-    routing::Router,
-    users::{Login, Users},
-};
+use futures_util::future::BoxFuture;
+use kotoba_node::users::Login;
 use kotoba_placement::database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId, SYSTEM_NAME};
-use kotoba_query::Pool;
 use kotoba_rpc::{error::ClusterError, net::database::DatabaseRef, types::Role};
-use kotoba_runtime::{MutexExt as _, scheduler::Scheduler};
+use kotoba_runtime::MutexExt as _;
 use kotoba_search::IndexDirectory;
 use tokio::task::JoinHandle;
 
+pub(crate) use self::pages::Partitions;
 use crate::{
-    NodeResources, StatementFiles, TransactionManager,
     archive::ArchiveService,
-    locks::resolver::coordinator_id,
-    peer_requests,
-    projection::{ProjectionMemory, WarmUp},
-    random_bytes,
-    statement::planning::PlanCache,
-    supervision::{
-        budget::Budget,
-        registry::{Registry, watch_users},
-        statistics::StatementStatistics,
-    },
+    manager::{NodeResources, TransactionManager},
+    projection::WarmUp,
+    supervision::statistics::StatementStatistics,
 };
 
 #[derive(Debug)]
 pub struct Databases {
     /// The manager of the genesis layout.
     pub default: Arc<TransactionManager>,
-    others: Mutex<BTreeMap<LayoutId, Arc<TransactionManager>>>,
-    resources: NodeResources,
+    pub(crate) others: Mutex<BTreeMap<LayoutId, Arc<TransactionManager>>>,
+    pub(crate) resources: NodeResources,
     /// The data directory. `None`: search indexes live in memory.
-    data_dir: Option<IndexDirectory>,
+    pub(crate) data_dir: Option<IndexDirectory>,
     /// Held during a change of the directory, because concurrent ones would only make each other retry.
-    changing: tokio::sync::Mutex<()>,
+    pub(crate) changing: tokio::sync::Mutex<()>,
     /// The jobs that this node has seen as the meta group's leader, with their tasks.
-    jobs: Mutex<BTreeMap<DatabaseId, Option<JoinHandle<()>>>>,
+    pub(crate) jobs: Mutex<BTreeMap<DatabaseId, Option<JoinHandle<()>>>>,
     pub(crate) archive: OnceLock<Arc<ArchiveService>>,
     pub statistics: StatementStatistics,
     pub warm_up: WarmUp,
@@ -79,65 +66,9 @@ pub struct Databases {
 impl Databases {
     /// The subdirectory of the data directory that has a folder for each non-genesis layout.
     pub const FOLDER: &str = "databases";
+}
 
-    /// # Errors
-    ///
-    /// If the system provides no random bytes.
-    pub fn start(
-        router: &Arc<Router>,
-        budget: Budget,
-        scheduler: Arc<Scheduler>,
-        files: StatementFiles,
-        data_dir: Option<IndexDirectory>,
-    ) -> Result<Arc<Self>, ClusterError> {
-        let (nonce, pool, shared) = (
-            u64::from_le_bytes(random_bytes()?),
-            Pool::new(budget.query_bytes).for_new_tenant(),
-            &router.handle.shared,
-        );
-        let resources = NodeResources {
-            nonce,
-            budget,
-            feed_pool: pool.child(),
-            search: crate::SearchResources::new(pool.child(), budget.query_bytes, scheduler.parallelism()),
-            pool,
-            projection_memory: Arc::new(ProjectionMemory::new(budget.projection_bytes)),
-            plans: Arc::new(PlanCache::new(budget.query_bytes / 16)),
-            graph_cache: Arc::new(crate::procedure_host::GraphCache::new(budget.query_bytes / 4)),
-            scheduler,
-            files: Arc::new(files),
-            registry: Arc::new(Registry::new(shared.peer, coordinator_id(shared.peer, nonce))),
-            users: Users::new(shared),
-            drain: Arc::default(),
-        };
-        let databases = Arc::new_cyclic(|weak: &Weak<Self>| {
-            let indexes = index_directory(data_dir.as_ref(), LayoutId::GENESIS);
-            let default =
-                TransactionManager::start(Arc::clone(router), None, weak.clone(), resources.clone(), indexes);
-            Self {
-                default,
-                others: Mutex::default(),
-                jobs: Mutex::default(),
-                archive: OnceLock::new(),
-                statistics: StatementStatistics::default(),
-                warm_up: WarmUp::default(),
-                resources,
-                data_dir,
-                changing: tokio::sync::Mutex::default(),
-            }
-        });
-        let default = || Arc::downgrade(&databases.default);
-        router.peers.set_call_handler(Arc::new(peer_requests::Server(default())));
-        kotoba_runtime::spawn(join(
-            watch_users(default()),
-            supervisor::run(Arc::downgrade(&databases), shared.directory.subscribe()),
-        ));
-        if let Some(directory) = &databases.data_dir {
-            databases.start_warm_up(&directory.path);
-        }
-        Ok(databases)
-    }
-
+impl Databases {
     /// Where a layout's own files are.
     pub fn folder(data_dir: &Path, id: LayoutId) -> PathBuf {
         if id.is_genesis() { data_dir.to_owned() } else { data_dir.join(Self::FOLDER).join(id.0.to_string()) }
@@ -241,6 +172,6 @@ impl Databases {
     }
 }
 
-fn index_directory(data_dir: Option<&IndexDirectory>, id: LayoutId) -> Option<IndexDirectory> {
+pub(crate) fn index_directory(data_dir: Option<&IndexDirectory>, id: LayoutId) -> Option<IndexDirectory> {
     data_dir.map(|root| IndexDirectory { path: Databases::folder(&root.path, id).join("search"), ..*root })
 }

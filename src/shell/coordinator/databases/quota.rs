@@ -2,11 +2,7 @@
 //!
 //! The size is that of one replica's rows, and of the search indexes that the leader has.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Weak, time::Duration};
 
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::copy::{PageReply, PageRequest, Pass};
@@ -15,7 +11,7 @@ use kotoba_rpc::error::ClusterError;
 use tokio::time::{Instant, sleep};
 
 use super::Databases;
-use crate::{TransactionManager, history::retention::unless_stopped};
+use crate::{databases::Partitions, manager::unless_stopped};
 
 const TICK: Duration = Duration::from_secs(2);
 /// The pause between measurements, as a multiple of a measurement's duration.
@@ -29,7 +25,7 @@ struct Measurement {
     next_due: Instant,
 }
 
-pub(super) async fn run(databases: &Weak<Databases>) -> Option<()> {
+pub(crate) async fn run(databases: &Weak<Databases>) -> Option<()> {
     let mut measured = BTreeMap::<DatabaseId, Measurement>::new();
     loop {
         sleep(TICK).await;
@@ -46,7 +42,7 @@ pub(super) async fn run(databases: &Weak<Databases>) -> Option<()> {
                 continue;
             }
             let checking = async {
-                let last = manager.measure(measured.remove(&id)).await?;
+                let last = Partitions::of(&manager).measure(measured.remove(&id)).await?;
                 let (rows, indexes) = (measured.entry(id).or_insert(last).bytes, manager.search.file_bytes());
                 let bytes = rows + indexes.unwrap_or(0);
                 // An index whose size is not known yet may be what exceeds the quota.
@@ -67,15 +63,19 @@ pub(super) async fn run(databases: &Weak<Databases>) -> Option<()> {
     }
 }
 
-impl TransactionManager {
-    async fn measure(self: &Arc<Self>, last: Option<Measurement>) -> Result<Measurement, ClusterError> {
+impl Partitions<'_> {
+    async fn measure(self, last: Option<Measurement>) -> Result<Measurement, ClusterError> {
         let (indexes, began, mut bytes) = (self.commit_indexes().await?, Instant::now(), 0);
         if let Some(last) = last.filter(|last| last.indexes == indexes || began < last.next_due) {
             return Ok(last);
         }
-        for partition in self.router.partitions() {
-            let mut request =
-                PageRequest { copy: self.layout().id, pass: Pass::Size, after: Vec::new(), sealed: None };
+        for partition in self.manager.router.partitions() {
+            let mut request = PageRequest {
+                copy: self.manager.layout().id,
+                pass: Pass::Size,
+                after: Vec::new(),
+                sealed: None,
+            };
             while let PageReply::Page(page) = self.read_page(partition, &request).await? {
                 (bytes, request.after) = (bytes + page.sum as u64, page.after);
                 if !page.has_more {

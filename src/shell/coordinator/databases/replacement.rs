@@ -28,7 +28,7 @@ use super::{
     Databases,
     commands::{ARGUMENT, DEFAULT_WAIT, configured, unsupported},
 };
-use crate::TransactionManager;
+use crate::{databases::Partitions, history::History, manager::TransactionManager};
 
 /// How long a target may refuse writes while its guard is checked.
 const FREEZE_MAX: Duration = Duration::from_secs(4);
@@ -40,7 +40,7 @@ const ALL_SNAPSHOTS: Timestamp = Timestamp(u64::MAX - 1);
 
 impl Databases {
     /// Creates the successor of an open database. It has the target's options, unless the command sets others.
-    pub(super) async fn stage(
+    pub(crate) async fn stage(
         self: &Arc<Self>,
         target: DatabaseId,
         partitions: u32,
@@ -62,8 +62,10 @@ impl Databases {
         // This early check only saves the copy. The authoritative one runs once writes have stopped.
         let source = origin.and_then(|(source, _)| self.get(source.layout()?));
         if let (Some(since), Some(manager), Some(source)) = (guard, self.get(target.home()), source)
-            && let Some(why) =
-                manager.serving().await.later_writes(Timestamp(since), &source).await.map_err(failure)?
+            && let Some(why) = Partitions::of(&manager.serving().await)
+                .later_writes(Timestamp(since), &source)
+                .await
+                .map_err(failure)?
         {
             return Err(not_replaced(directory.name(target), &why));
         }
@@ -77,7 +79,7 @@ impl Databases {
     }
 
     /// Waits until a successor has its name. Without a copy that always happens, so that no write goes to the target afterwards.
-    pub(super) async fn wait_for_replacement(
+    pub(crate) async fn wait_for_replacement(
         self: &Arc<Self>,
         (successor, target): (DatabaseId, DatabaseId),
         name: &str,
@@ -102,7 +104,7 @@ impl Databases {
     }
 
     /// Drops the target of a complete successor, or abandons the successor.
-    pub(super) async fn replace(
+    pub(crate) async fn replace(
         self: &Arc<Self>,
         successor: DatabaseId,
         replacement: Replacement,
@@ -154,11 +156,11 @@ impl Databases {
             epoch = epoch.next(true);
             let checking = async {
                 let (manager, copy) = (self.for_peer(layout)?, self.for_peer(successor.home())?);
-                manager.seal(epoch, ALL_SNAPSHOTS).await?;
+                Partitions::of(&manager).seal(epoch, ALL_SNAPSHOTS).await?;
                 if mutant!(ReplacementSkipsWriteCheck) {
                     Ok(None)
                 } else {
-                    manager.later_writes(Timestamp(since), &copy).await
+                    Partitions::of(&manager).later_writes(Timestamp(since), &copy).await
                 }
             };
             let late =
@@ -172,7 +174,7 @@ impl Databases {
     }
 
     /// Gives the roles in a dropped database to its successor, if it has one. The dropped one keeps them for an `UNDROP`.
-    pub(super) async fn inherit_roles(&self, target: DatabaseId) -> Result<(), ClusterError> {
+    pub(crate) async fn inherit_roles(&self, target: DatabaseId) -> Result<(), ClusterError> {
         let registers = &self.default.registers;
         while self.directory().successor(target).is_some() {
             // Read in this order, so that a role revoked after the successor took the name is not granted again.
@@ -197,7 +199,7 @@ impl Databases {
     }
 
     /// Waits while a name passes from a dropped database to its successor, so that clients never find it missing.
-    pub(super) async fn await_successor(&self, name: &str) -> Result<(), ClusterError> {
+    pub(crate) async fn await_successor(&self, name: &str) -> Result<(), ClusterError> {
         let is_passing = |directory: &Directory| {
             directory
                 .named(name)
@@ -212,31 +214,35 @@ impl Databases {
     }
 }
 
-impl TransactionManager {
+impl Partitions<'_> {
     /// Why a branch that was taken at a timestamp may lack something of this database. An erasure that has reached it does not count.
     async fn later_writes(
-        self: &Arc<Self>,
+        self,
         since: Timestamp,
-        branch: &Arc<Self>,
+        branch: &Arc<TransactionManager>,
     ) -> Result<Option<String>, ClusterError> {
         let refusal = |why: &str| {
             Ok(Some(format!("{why}; next: add OPTIONS {{discardLaterWrites: true}} to replace it anyway")))
         };
-        let now = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
-        if since == Timestamp::ZERO || since < self.retention()?.horizon() {
+        let now = self.manager.timestamps.allocate_timestamp(self.manager.router.deadline()).await?;
+        if since == Timestamp::ZERO || since < self.manager.retention()?.horizon() {
             return refusal("its history does not show whether it was written after the branch was taken");
         }
-        if SchemaHistory::decode(self.database().registers().get(Register::SchemaHistory))?
+        if SchemaHistory::decode(self.manager.database().registers().get(Register::SchemaHistory))?
             .has_change_from(since)
         {
             return refusal("its indexes or constraints have changed after the branch was taken");
         }
-        let mut feed = self.open_feed(&self.internal_activity(), FeedPosition::at(since), now).await;
+        let mut feed = History::of(self.manager)
+            .open_feed(&self.manager.internal_activity(), FeedPosition::at(since), now)
+            .await;
         loop {
             let events = feed.next_versions().await?;
             let erased = events.iter().filter(|event| event.change.is_truncated && event.entity.deleted);
             let erased = Vec::from_iter(erased.map(|event| event.entity.identity));
-            if erased.len() < events.len() || !erased.is_empty() && branch.holds_any(&erased).await? {
+            if erased.len() < events.len()
+                || !erased.is_empty() && History::of(branch).holds_any(&erased).await?
+            {
                 return refusal(&format!(
                     "it has writes that the branch lacks, which CALL db.changes({since}) lists"
                 ));

@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::Databases;
-use crate::{history::retention::unless_stopped, supervision::activity::Abort};
+use crate::{manager::unless_stopped, supervision::activity::Abort};
 
 const TICK: Duration = Duration::from_secs(2);
 /// A database hibernates after this many ticks without use, or up to twice as many.
@@ -26,7 +26,7 @@ const RETENTION_TICKS: u32 = 1800;
 /// How often the cluster's uptime is recorded while a dropped database waits. A restart prolongs the wait by at most this.
 const UPTIME_INTERVAL: Duration = Duration::from_mins(1);
 
-pub(super) async fn run(databases: Weak<Databases>, mut directory: watch::Receiver<Arc<Directory>>) {
+pub(crate) async fn run(databases: Weak<Databases>, mut directory: watch::Receiver<Arc<Directory>>) {
     if directory.wait_for(|directory| directory.version() > 0).await.is_ok() {
         Box::pin(join3(follow(&databases, directory), run_timers(&databases), super::quota::run(&databases)))
             .await;

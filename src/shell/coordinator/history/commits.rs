@@ -10,8 +10,11 @@ use kotoba_query::Value;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
-use super::{feed::operation, point_in_time::time_of};
-use crate::{TransactionManager, supervision::activity::Activity};
+use crate::{
+    history::{History, feed::operation},
+    past::point_in_time::time_of,
+    supervision::activity::Activity,
+};
 
 /// The changes that are counted at one timestamp. The rest is skipped.
 const TIMESTAMP_WORK_MAX: usize = 10_000;
@@ -102,22 +105,22 @@ fn is_full(groups: &[CommitGroup], limit: usize) -> bool {
     groups.len() >= limit || groups.iter().map(|group| group.work).sum::<usize>() >= PAGE_WORK_MAX
 }
 
-impl TransactionManager {
+impl History<'_> {
     /// A page of the retained commits. It is empty only if the range is.
-    pub async fn list_commits(self: &Arc<Self>, query: CommitQuery) -> Result<CommitPage, ClusterError> {
-        let activity = self.feed_activity();
-        let reader = self.begin_current(&activity, None).await?;
+    pub async fn list_commits(self, query: CommitQuery) -> Result<CommitPage, ClusterError> {
+        let activity = self.manager.feed_activity();
+        let reader = self.manager.begin_current(&activity, None).await?;
         let (manager, now) = (Arc::clone(&reader.manager), reader.core.timestamp());
         drop(reader);
         let (anchors, retention) = (manager.anchors().await, manager.retention()?);
         let start = match query.from {
             Some(from) => from.max(retention.horizon()),
-            None => manager.feed_start(None).await?.timestamp,
+            None => History::of(&manager).feed_start(None).await?.timestamp,
         };
         let (range, limit) = (start..query.to.map_or(now, |to| to.min(now)), query.limit.max(1));
         let (mut groups, is_complete) = match query.side {
-            Side::Oldest => manager.oldest_commits(&activity, range.clone(), limit).await?,
-            Side::Newest => manager.newest_commits(&activity, range.clone(), limit).await?,
+            Side::Oldest => History::of(&manager).oldest_commits(&activity, range.clone(), limit).await?,
+            Side::Newest => History::of(&manager).newest_commits(&activity, range.clone(), limit).await?,
         };
         for group in &mut groups {
             group.time = time_of(group.timestamp, &anchors);
@@ -127,7 +130,7 @@ impl TransactionManager {
 
     /// The first page of a range, and whether it has reached the end.
     async fn oldest_commits(
-        self: &Arc<Self>,
+        self,
         activity: &Arc<Activity>,
         range: Range<Timestamp>,
         limit: usize,
@@ -161,7 +164,7 @@ impl TransactionManager {
     /// The feed runs only forwards, so this reads windows from the end backwards. They grow until one has more than a page, and
     /// that one is then bisected. A single timestamp always fits.
     async fn newest_commits(
-        self: &Arc<Self>,
+        self,
         activity: &Arc<Activity>,
         range: Range<Timestamp>,
         limit: usize,

@@ -17,23 +17,25 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::time::{Instant, timeout};
 
 use super::erasure::{Erasure, Request, Target};
-use crate::{Transaction, TransactionManager, supervision::activity::Activity};
+use crate::{
+    history::History, manager::TransactionManager, supervision::activity::Activity, transaction::Transaction,
+};
 
 const ARCHIVE: &str = "the archive";
 
 /// The progress of an erasure in other databases, in files and in the archive.
 #[derive(Debug, Default)]
-pub(super) struct ErasureOutcome {
+pub(crate) struct ErasureOutcome {
     /// The nodes whose files may still have the data, and [`ARCHIVE`] if a restore may still return it.
-    pub(super) pending: Vec<String>,
+    pub(crate) pending: Vec<String>,
     /// The other databases in which something was erased.
-    pub(super) erased_in: Vec<String>,
+    pub(crate) erased_in: Vec<String>,
     /// The related databases that still have an entity, or may have.
-    pub(super) held_by: Vec<String>,
+    pub(crate) held_by: Vec<String>,
     /// The targets that only derived databases knew.
-    pub(super) found: BTreeSet<Target>,
+    pub(crate) found: BTreeSet<Target>,
     /// By when the erased bytes have left the archive, in microseconds since 1970.
-    pub(super) archived_until: Option<u64>,
+    pub(crate) archived_until: Option<u64>,
 }
 
 /// Several dropped databases may have one name.
@@ -42,16 +44,13 @@ fn label(directory: &Directory, id: DatabaseId) -> String {
     if directory.named(name) == Some(id) { name.to_owned() } else { format!("{name} ID {id}") }
 }
 
-impl TransactionManager {
+impl History<'_> {
     /// Repeats this database's erasure in derived ones. Returns when the nodes have rewritten their files, or the erasure's wait is over.
-    pub(super) async fn erase_derived(
-        self: &Arc<Self>,
-        erasure: &Erasure,
-    ) -> Result<ErasureOutcome, ClusterError> {
-        let (databases, id, began) = (self.databases()?, self.database().id, Instant::now());
-        let mut changes = self.router.handle.shared.directory.subscribe();
+    pub(crate) async fn erase_derived(self, erasure: &Erasure) -> Result<ErasureOutcome, ClusterError> {
+        let (databases, id, began) = (self.manager.databases()?, self.manager.database().id, Instant::now());
+        let mut changes = self.manager.router.handle.shared.directory.subscribe();
         let (mut outcome, mut visited, mut erased) =
-            (ErasureOutcome::default(), BTreeSet::new(), vec![self.home()]);
+            (ErasureOutcome::default(), BTreeSet::new(), vec![self.manager.home()]);
         // A key resolves to the node that has it in this database. Only an unknown key is looked up again.
         let requests = Vec::from_iter(erasure.calls.iter().map(|(request, resolved)| {
             Request {
@@ -78,9 +77,12 @@ impl TransactionManager {
             let is_settled =
                 |database: &Database| database.status == DatabaseStatus::Failed || !database.is_incomplete();
             let settled = changes.wait_for(|directory| directory.get(next).is_none_or(is_settled));
-            _ = timeout(erasure.wait.max(self.router.deadline).saturating_sub(began.elapsed()), settled)
-                .await
-                .map(drop);
+            _ = timeout(
+                erasure.wait.max(self.manager.router.deadline).saturating_sub(began.elapsed()),
+                settled,
+            )
+            .await
+            .map(drop);
             let directory = databases.directory();
             let Some(database) = directory.get(next).filter(|it| it.status != DatabaseStatus::Failed) else {
                 continue;
@@ -95,8 +97,11 @@ impl TransactionManager {
             let mut own = requests.clone();
             own.extend(erasure.calls.keys().filter(|_| is_predecessor).cloned());
             let repeating = async {
-                let has_erased = manager.repeat_erasure(&own, &mut outcome.found).await?;
-                Ok::<_, ClusterError>((has_erased, manager.keeps_other_versions(self, &kept).await?))
+                let has_erased = History::of(&manager).repeat_erasure(&own, &mut outcome.found).await?;
+                Ok::<_, ClusterError>((
+                    has_erased,
+                    History::of(&manager).keeps_other_versions(self.manager, &kept).await?,
+                ))
             };
             let repeated = repeating.await;
             if matches!(repeated, Ok((_, true))) {
@@ -128,14 +133,15 @@ impl TransactionManager {
                 .get(relative.home())
                 .filter(|_| !database.is_incomplete() && self.can_read(database));
             // A relative that does not answer must not fail an erasure that is complete.
-            if !matches!(manager.as_ref(), Some(manager) if matches!(manager.holds_any(&entities).await, Ok(false)))
+            if !matches!(manager.as_ref(), Some(manager) if matches!(History::of(manager).holds_any(&entities).await, Ok(false)))
             {
                 outcome.held_by.push(label(&directory, relative));
             }
         }
         let left = erasure.wait.saturating_sub(began.elapsed());
-        let scrubbing =
-            try_join_all(Vec::from_iter(erased.iter().map(|manager| manager.await_scrubbed(left))));
+        let scrubbing = try_join_all(Vec::from_iter(
+            erased.iter().map(|manager| History::of(manager).await_scrubbed(left)),
+        ));
         let archiving =
             join_all(Vec::from_iter(erased.iter().map(|home| databases.archive_erasures(home, left))));
         let (pending, archived) = join(scrubbing, archiving).await;
@@ -145,72 +151,73 @@ impl TransactionManager {
     }
 
     /// Below feature level 11 the seal of a drop refuses erasures too.
-    fn can_read(&self, database: &Database) -> bool {
-        database.kept_until.is_none() || self.router.handle.shared.level() >= FeatureLevel::LINEAGE
+    fn can_read(self, database: &Database) -> bool {
+        database.kept_until.is_none() || self.manager.router.handle.shared.level() >= FeatureLevel::LINEAGE
     }
 
     /// An activity whose reads are served in a dropped database.
-    fn erasing_activity(&self) -> Arc<Activity> {
-        let activity = self.internal_activity();
+    fn erasing_activity(self) -> Arc<Activity> {
+        let activity = self.manager.internal_activity();
         activity.is_erasing.store(true, Ordering::Relaxed);
-        self.database().touch();
+        self.manager.database().touch();
         activity
     }
 
     /// Returns whether the database had any of the targets, and adds those to `found`.
     async fn repeat_erasure(
-        self: &Arc<Self>,
+        self,
         requests: &[Request],
         found: &mut BTreeSet<Target>,
     ) -> Result<bool, ClusterError> {
-        let (activity, mut erasure) = (&self.erasing_activity(), Erasure::new(self.request_memory()));
+        let (activity, mut erasure) = (&self.erasing_activity(), Erasure::new(self.manager.request_memory()));
         for request in requests {
-            let resolving = |manager: Arc<Self>| async move {
-                manager.fresh_reader(activity).await?.resolve_targets(request).await
+            let resolving = |manager: Arc<TransactionManager>| async move {
+                History::of(&manager).fresh_reader(activity).await?.resolve_targets(request).await
             };
-            let resolved = self.across_layouts(resolving).await?;
+            let resolved = self.manager.across_layouts(resolving).await?;
             found.extend(request.targets.difference(&resolved.unknown).cloned());
             erasure.calls.insert(request.clone(), resolved);
         }
-        self.drop_named_graphs_with_data().await?;
+        self.manager.drop_named_graphs_with_data().await?;
         // The files and the archive may have an entity that is collected, so this runs in any case.
-        self.current().erase(activity, &erasure).await?;
+        History::of(&self.manager.current()).erase(activity, &erasure).await?;
         Ok(erasure.calls.values().any(|resolved| !resolved.entities.is_empty()))
     }
 
     /// Whether the current version of an entity, which an erasure of its history keeps, is not the one in another database. It may
     /// then have a value that the other has removed.
     async fn keeps_other_versions(
-        self: &Arc<Self>,
-        other: &Arc<Self>,
+        self,
+        other: &Arc<TransactionManager>,
         entities: &[Identity],
     ) -> Result<bool, ClusterError> {
         for entities in entities.chunks(bound!(NAMED_MAX)) {
-            if !self.live_versions(entities).await?.is_subset(&other.live_versions(entities).await?) {
+            if !self
+                .live_versions(entities)
+                .await?
+                .is_subset(&History::of(other).live_versions(entities).await?)
+            {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    async fn live_versions(
-        self: &Arc<Self>,
-        entities: &[Identity],
-    ) -> Result<BTreeSet<Identity>, ClusterError> {
+    async fn live_versions(self, entities: &[Identity]) -> Result<BTreeSet<Identity>, ClusterError> {
         let activity = &self.erasing_activity();
-        let reading = |manager: Arc<Self>| async move {
-            manager.fresh_reader(activity).await?.stored_entities(entities).await
+        let reading = |manager: Arc<TransactionManager>| async move {
+            History::of(&manager).fresh_reader(activity).await?.stored_entities(entities).await
         };
-        let (nodes, edges) = self.across_layouts(reading).await?;
+        let (nodes, edges) = self.manager.across_layouts(reading).await?;
         Ok(nodes.iter().chain(&edges).filter(|entity| !entity.deleted).map(|entity| entity.version).collect())
     }
 
-    pub(crate) async fn holds_any(self: &Arc<Self>, entities: &[Identity]) -> Result<bool, ClusterError> {
+    pub(crate) async fn holds_any(self, entities: &[Identity]) -> Result<bool, ClusterError> {
         let activity = &self.erasing_activity();
-        let reading = |manager: Arc<Self>| async move {
-            manager.fresh_reader(activity).await?.has_contents(entities).await
+        let reading = |manager: Arc<TransactionManager>| async move {
+            History::of(&manager).fresh_reader(activity).await?.has_contents(entities).await
         };
-        self.across_layouts(reading).await
+        self.manager.across_layouts(reading).await
     }
 }
 

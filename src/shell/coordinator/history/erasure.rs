@@ -29,16 +29,18 @@ use kotoba_runtime::{Step, clock};
 use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::Instant;
 
-use super::{
-    derived::ErasureOutcome,
-    feed::{element_id, text},
-    point_in_time::{datetime, text_of},
-    refusal,
-};
 use crate::{
-    Transaction, TransactionManager,
+    archive::erasures::ErasureRecorder,
+    history::{
+        History,
+        derived::ErasureOutcome,
+        feed::{element_id, text},
+        refusal,
+    },
+    past::point_in_time::{datetime, text_of},
     statement::{autocommit::context, options::BeginOptions, results::Buffer},
     supervision::activity::Activity,
+    transaction::Transaction,
 };
 
 /// Entities that one log entry erases.
@@ -52,14 +54,14 @@ const ENTITY_BYTES: usize = 256;
 
 /// An entity, as a call names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Identity(Identity),
     /// The key of a node.
     Key(Arc<str>),
 }
 
 impl Target {
-    pub(super) fn identity(&self) -> Option<Identity> {
+    pub(crate) fn identity(&self) -> Option<Identity> {
         if let Self::Identity(identity) = self { Some(*identity) } else { None }
     }
 
@@ -73,27 +75,27 @@ impl Target {
 
 /// The arguments of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Request {
-    pub(super) targets: BTreeSet<Target>,
-    pub(super) keeps_current: bool,
+pub(crate) struct Request {
+    pub(crate) targets: BTreeSet<Target>,
+    pub(crate) keeps_current: bool,
 }
 
 /// The entities that a call's targets resolve to.
 #[derive(Debug, Default)]
-pub(super) struct ResolvedTargets {
-    pub(super) entities: BTreeSet<Identity>,
+pub(crate) struct ResolvedTargets {
+    pub(crate) entities: BTreeSet<Identity>,
     nodes: usize,
     edges: usize,
     /// The database has never had these, or has collected them.
-    pub(super) unknown: BTreeSet<Target>,
+    pub(crate) unknown: BTreeSet<Target>,
 }
 
 /// The calls of a statement.
 #[derive(Debug)]
 pub(crate) struct Erasure {
     stage: Stage,
-    pub(super) calls: BTreeMap<Request, ResolvedTargets>,
-    pub(super) wait: Duration,
+    pub(crate) calls: BTreeMap<Request, ResolvedTargets>,
+    pub(crate) wait: Duration,
     memory: Reservation,
 }
 
@@ -105,11 +107,11 @@ enum Stage {
 }
 
 impl Erasure {
-    pub(super) fn new(memory: Reservation) -> Self {
+    pub(crate) fn new(memory: Reservation) -> Self {
         Self { stage: Stage::Rehearsal, calls: BTreeMap::new(), wait: Duration::ZERO, memory }
     }
 
-    pub(super) fn entities(&self, keeps_current: bool) -> BTreeSet<Identity> {
+    pub(crate) fn entities(&self, keeps_current: bool) -> BTreeSet<Identity> {
         let calls = self.calls.iter().filter(|(request, _)| request.keeps_current == keeps_current);
         calls.flat_map(|(_, resolved)| &resolved.entities).copied().collect()
     }
@@ -120,17 +122,18 @@ fn listed(entities: &BTreeSet<Identity>) -> String {
     Vec::from_iter(named.chain((entities.len() > NAMED_IN_MESSAGE).then(|| "…".to_owned()))).join(", ")
 }
 
-impl TransactionManager {
+impl History<'_> {
     /// Runs an auto-commit statement that calls `db.erase`.
     pub(crate) async fn run_erasing(
-        self: &Arc<Self>,
+        self,
         activity: &Arc<Activity>,
         options: BeginOptions,
         statement: &Statement,
         parameters: Map,
     ) -> Result<Buffer, Error> {
         activity.checkpoint(Step::Irreversible)?;
-        let (mut transaction, context) = (self.begin_on(activity, options, None).await?, context(activity)?);
+        let (mut transaction, context) =
+            (self.manager.begin_on(activity, options, None).await?, context(activity)?);
         transaction.core.set_autocommit(true);
         transaction.core.only_reads();
         transaction.begin_statement(statement).await?;
@@ -161,44 +164,44 @@ impl TransactionManager {
         })
     }
 
-    pub(super) async fn fresh_reader(
-        self: &Arc<Self>,
-        activity: &Arc<Activity>,
-    ) -> Result<Transaction, ClusterError> {
-        Ok(self.reader_at(activity, self.timestamps.allocate_timestamp(self.router.deadline()).await?))
+    pub(crate) async fn fresh_reader(self, activity: &Arc<Activity>) -> Result<Transaction, ClusterError> {
+        Ok(self.manager.reader_at(
+            activity,
+            self.manager.timestamps.allocate_timestamp(self.manager.router.deadline()).await?,
+        ))
     }
 
     /// Erases all that a statement has asked for, and has the nodes rewrite their files.
-    pub(super) async fn erase(
-        self: &Arc<Self>,
-        activity: &Arc<Activity>,
-        erasure: &Erasure,
-    ) -> Result<(), ClusterError> {
+    pub(crate) async fn erase(self, activity: &Arc<Activity>, erasure: &Erasure) -> Result<(), ClusterError> {
         let (mut marks, mut marked_at) = (Vec::new(), None::<Instant>);
         for keeps_current in [false, true] {
             for entities in Vec::from_iter(erasure.entities(keeps_current)).chunks(bound!(NAMED_MAX)) {
                 if marked_at.is_none_or(|at| at.elapsed() >= RENEWAL) {
                     marked_at = Some(Instant::now());
-                    marks.push(self.home().mark_erasing(&marks).await?);
+                    marks.push(History::of(&self.manager.home()).mark_erasing(&marks).await?);
                 }
                 activity.is_erasing.store(true, Ordering::Relaxed);
-                self.across_layouts(|manager| async move {
-                    manager.erase_entities(activity, entities, keeps_current).await
-                })
-                .await?;
+                self.manager
+                    .across_layouts(|manager| async move {
+                        History::of(&manager).erase_entities(activity, entities, keeps_current).await
+                    })
+                    .await?;
             }
         }
         // An unknown entity may have been collected, and stays in the files until they are rewritten.
-        if marks.is_empty() && self.retention()?.horizon() == Timestamp::ZERO {
+        if marks.is_empty() && self.manager.retention()?.horizon() == Timestamp::ZERO {
             return Ok(());
         }
         // The archive may still have those too.
         let unknown = erasure.calls.values().flat_map(|resolved| &resolved.unknown);
         for entities in Vec::from_iter(unknown.filter_map(Target::identity)).chunks(bound!(NAMED_MAX)) {
-            self.with_erasure_logged(entities.to_vec(), Box::pin(async { Ok(()) })).await?;
+            ErasureRecorder::of(self.manager)
+                .with_erasure_logged(entities.to_vec(), Box::pin(async { Ok(()) }))
+                .await?;
         }
         // The timestamp is issued after the entries were applied.
-        self.home()
+        self.manager
+            .home()
             .change_retention(|retention, now| {
                 retention.erased = retention.erased.max(now);
                 retention.erasing.retain(|mark| !marks.contains(mark));
@@ -209,9 +212,9 @@ impl TransactionManager {
 
     /// Records an erasure in progress, so that the files are rewritten even if this node dies. Returns the mark that replaces the earlier
     /// ones.
-    async fn mark_erasing(&self, earlier: &[Timestamp]) -> Result<Timestamp, ClusterError> {
-        let mark = self.timestamps.allocate_commit_timestamp(self.router.deadline()).await?;
-        let marking = self.change_retention(|retention, _| {
+    async fn mark_erasing(self, earlier: &[Timestamp]) -> Result<Timestamp, ClusterError> {
+        let mark = self.manager.timestamps.allocate_commit_timestamp(self.manager.router.deadline()).await?;
+        let marking = self.manager.change_retention(|retention, _| {
             retention.erasing.retain(|mark| !earlier.contains(mark));
             retention.erasing.push(mark);
             Ok(())
@@ -220,7 +223,7 @@ impl TransactionManager {
     }
 
     async fn erase_entities(
-        self: &Arc<Self>,
+        self,
         activity: &Arc<Activity>,
         entities: &[Identity],
         keeps_current: bool,
@@ -229,16 +232,17 @@ impl TransactionManager {
         let (nodes, edges) = reader.stored_entities(entities).await?;
         let edges = reader.incarnations(edges).await?.concat();
         let logged = BTreeSet::from_iter(edges.iter().map(|edge| &edge.identity).chain(entities).copied());
-        self.with_erasure_logged(
-            Vec::from_iter(logged),
-            Box::pin(self.erase_stored(reader, nodes, edges, keeps_current)),
-        )
-        .await
+        ErasureRecorder::of(self.manager)
+            .with_erasure_logged(
+                Vec::from_iter(logged),
+                Box::pin(self.erase_stored(reader, nodes, edges, keeps_current)),
+            )
+            .await
     }
 
     /// Erases a node after its edges, so that a retry after a failure still finds it.
     async fn erase_stored(
-        self: &Arc<Self>,
+        self,
         mut reader: Transaction,
         nodes: Vec<Found>,
         edges: Vec<Found>,
@@ -268,7 +272,7 @@ impl TransactionManager {
     }
 
     async fn erase_found(
-        self: &Arc<Self>,
+        self,
         activity: &Arc<Activity>,
         found: &[Found],
         keeps_current: bool,
@@ -277,7 +281,7 @@ impl TransactionManager {
         for entity in found {
             let node = entity.edge.as_ref().map_or(entity.identity, |edge| edge.source);
             places
-                .entry(self.router.partition_of_node(&Cid::from_digest(node)))
+                .entry(self.manager.router.partition_of_node(&Cid::from_digest(node)))
                 .or_default()
                 .insert(entity.place());
         }
@@ -291,13 +295,13 @@ impl TransactionManager {
     }
 
     async fn erase_places(
-        self: &Arc<Self>,
+        self,
         activity: &Arc<Activity>,
         partition: PartitionId,
         places: &[RowKey],
         keeps_current: bool,
     ) -> Result<(), ClusterError> {
-        let until = self.proposer.large_step_deadline();
+        let until = self.manager.proposer.large_step_deadline();
         while Instant::now() < until {
             let mut reader = self.fresh_reader(activity).await?;
             let entry = HistoryEntry::Erase {
@@ -321,7 +325,7 @@ impl TransactionManager {
 
 impl Transaction {
     /// The row of a call.
-    pub(super) async fn erase(
+    pub(crate) async fn erase(
         &mut self,
         request: Request,
         wait: Duration,
@@ -344,7 +348,7 @@ impl Transaction {
                 let (activity, request) = (&self.activity, &request);
                 manager
                     .across_layouts(|manager| async move {
-                        manager.fresh_reader(activity).await?.resolve_targets(request).await
+                        History::of(&manager).fresh_reader(activity).await?.resolve_targets(request).await
                     })
                     .await?
             }
@@ -353,7 +357,9 @@ impl Transaction {
             }
         };
         let ([nodes, edges], mut unknown) = ([resolved.nodes, resolved.edges], resolved.unknown.clone());
-        if unknown.iter().any(|target| target.identity().is_none()) && manager.has_erasure_log() {
+        if unknown.iter().any(|target| target.identity().is_none())
+            && ErasureRecorder::of(&manager).has_erasure_log()
+        {
             let description = "If its node was deleted and has expired, the archive may still have it: erase it by its element id.";
             self.warn("History.Archived", "A key is unknown.", description.to_owned());
         }
@@ -368,8 +374,8 @@ impl Transaction {
                 );
                 self.warn("History.NamedGraphsDropped", "Named graphs are dropped.", description);
             }
-            manager.erase(&self.activity, &erasure).await?;
-            let mut outcome = Box::pin(manager.erase_derived(&erasure)).await?;
+            History::of(&manager).erase(&self.activity, &erasure).await?;
+            let mut outcome = Box::pin(History::of(&manager).erase_derived(&erasure)).await?;
             if !outcome.erased_in.is_empty() {
                 let description =
                     format!("The entities were erased there too: {}.", outcome.erased_in.join(", "));
@@ -418,7 +424,7 @@ impl Transaction {
         Ok(row)
     }
 
-    pub(super) async fn resolve_targets(
+    pub(crate) async fn resolve_targets(
         &mut self,
         request: &Request,
     ) -> Result<ResolvedTargets, ClusterError> {
@@ -462,7 +468,7 @@ impl Transaction {
     }
 
     /// The nodes and the edges with these identities, deleted or not.
-    pub(super) async fn stored_entities(
+    pub(crate) async fn stored_entities(
         &mut self,
         entities: &[Identity],
     ) -> Result<(Vec<Found>, Vec<Found>), ClusterError> {

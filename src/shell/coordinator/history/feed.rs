@@ -20,8 +20,12 @@ use kotoba_query::{Map, Value};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
-use super::point_in_time::{self, PointInTime};
-use crate::{Transaction, TransactionManager, supervision::activity::Activity};
+use crate::{
+    history::History,
+    past::point_in_time::{self, PointInTime},
+    supervision::activity::Activity,
+    transaction::Transaction,
+};
 
 /// Events of one page, and about the bytes of their blocks.
 const PAGE_EVENTS: usize = 1000;
@@ -40,45 +44,43 @@ pub struct FeedReader {
     pub position: FeedPosition,
 }
 
-impl TransactionManager {
+impl<'a> History<'a> {
     /// Where a consumer begins. Without a point in time, that is the earliest change which all partitions have.
-    pub fn feed_start(
-        self: &Arc<Self>,
-        from: Option<PointInTime>,
-    ) -> BoxFuture<'_, Result<FeedPosition, ClusterError>> {
+    pub fn feed_start(self, from: Option<PointInTime>) -> BoxFuture<'a, Result<FeedPosition, ClusterError>> {
         Box::pin(async move {
             if let Some(point) = from {
-                return self.locate_in_feed(point).await;
+                return self.manager.locate_in_feed(point).await;
             }
-            let mut reader = self.reader_at(
-                &self.internal_activity(),
-                self.timestamps.allocate_timestamp(self.router.deadline()).await?,
+            let mut reader = self.manager.reader_at(
+                &self.manager.internal_activity(),
+                self.manager.timestamps.allocate_timestamp(self.manager.router.deadline()).await?,
             );
             let responses =
                 reader.core.fetch(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
             let earliest =
                 responses.iter().filter_map(|response| HistoryQuery::earliest(response.resume.as_deref()?));
             // Collection may reach the horizon at any moment.
-            Ok(FeedPosition::at(earliest.fold(self.retention()?.horizon(), Timestamp::max)))
+            Ok(FeedPosition::at(earliest.fold(self.manager.retention()?.horizon(), Timestamp::max)))
         })
     }
 
     /// `end` must have been issued. All partitions admit it, so no change can follow below it.
     pub(crate) async fn open_feed(
-        self: &Arc<Self>,
+        self,
         activity: &Arc<Activity>,
         from: FeedPosition,
         end: Timestamp,
     ) -> FeedReader {
         let (mut admitted, mut changed): (_, Vec<_>) = Default::default();
         if from.timestamp < end {
-            let admission = self.closing.admit_any_round(end, from.timestamp).await;
+            let admission = self.manager.closing.admit_any_round(end, from.timestamp).await;
             (admitted, changed) = (admission.admitted, admission.changed);
         }
-        let reader =
-            self.reader(activity, ReadSnapshot::admitted(end, admitted, Locality::Distributed).historical());
+        let reader = self
+            .manager
+            .reader(activity, ReadSnapshot::admitted(end, admitted, Locality::Distributed).historical());
         FeedReader {
-            feed: ChangeFeed::new(from, changed.into_iter().map(|group| self.layout().group(group))),
+            feed: ChangeFeed::new(from, changed.into_iter().map(|group| self.manager.layout().group(group))),
             memory: reader.core.page_memory(),
             reader,
             position: from,
@@ -86,18 +88,17 @@ impl TransactionManager {
     }
 
     /// The feed up to the present, for a consumer outside a statement. Those share a part of the query memory.
-    pub fn follow_feed(
-        self: &Arc<Self>,
-        from: FeedPosition,
-    ) -> BoxFuture<'_, Result<FeedReader, ClusterError>> {
+    pub fn follow_feed(self, from: FeedPosition) -> BoxFuture<'a, Result<FeedReader, ClusterError>> {
         Box::pin(async move {
-            if self.feed_pool.held_bytes() > self.budget.query_bytes / QUERY_BYTES_PER_FEED_BYTE {
+            if self.manager.feed_pool.held_bytes()
+                > self.manager.budget.query_bytes / QUERY_BYTES_PER_FEED_BYTE
+            {
                 let what = "other consumers of the change feed hold its share of --query-memory on this node";
                 return Err(ClusterError::new(ErrorCode::Busy, what));
             }
-            let activity = self.feed_activity();
-            let reader = self.begin_current(&activity, None).await?;
-            Ok(reader.manager.open_feed(&activity, from, reader.core.timestamp()).await)
+            let activity = self.manager.feed_activity();
+            let reader = self.manager.begin_current(&activity, None).await?;
+            Ok(History::of(&reader.manager).open_feed(&activity, from, reader.core.timestamp()).await)
         })
     }
 }
@@ -171,11 +172,11 @@ pub(crate) fn operation(entity: &Found, change: &VersionChange, was_live: bool) 
     }
 }
 
-pub(super) fn text(text: &str) -> Value {
+pub(crate) fn text(text: &str) -> Value {
     Value::String(text.into())
 }
 
-pub(super) fn element_id(identity: [u8; 32]) -> Value {
+pub(crate) fn element_id(identity: [u8; 32]) -> Value {
     text(&Cid::from_digest(identity).to_string())
 }
 
@@ -184,14 +185,14 @@ fn kind_of(entity: &Found) -> Value {
 }
 
 /// The commit and the user of a version, or nulls.
-pub(super) fn authorship(change: &VersionChange) -> [Value; 2] {
+pub(crate) fn authorship(change: &VersionChange) -> [Value; 2] {
     let user = change.authorship.as_ref().map(|authorship| &authorship.user).filter(|user| !user.is_empty());
     [change.commit().map(|commit| commit.to_string()).as_ref(), user]
         .map(|name| name.map_or(Value::Null, |name| text(name)))
 }
 
 /// The labels and the properties in a block.
-pub(super) fn contents(block: &[u8]) -> Result<[Value; 2], ClusterError> {
+pub(crate) fn contents(block: &[u8]) -> Result<[Value; 2], ClusterError> {
     let node = Arc::unwrap_or_clone(values::node_of([0; 32], block)?);
     let labels = node.labels.into_iter().map(Value::String).collect();
     Ok([Value::List(Arc::new(labels)), Value::Map(Arc::new(node.properties))])

@@ -16,7 +16,7 @@ use kotoba_placement::PartitionId;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
-use crate::Transaction;
+use crate::transaction::Transaction;
 
 /// A node at a timestamp.
 type Endpoint = (Identity, Timestamp);
@@ -29,7 +29,7 @@ fn endpoints(ChangeEvent { entity, change, .. }: &ChangeEvent) -> Option<[(Endpo
 
 impl Transaction {
     /// Removes the versions of edges whose endpoint was deleted up to their timestamp.
-    pub(super) async fn retain_live_edges(
+    pub(crate) async fn retain_live_edges(
         &mut self,
         events: Vec<ChangeEvent>,
     ) -> Result<Vec<ChangeEvent>, ClusterError> {

@@ -1,16 +1,12 @@
-//! History: reading the past, the change feed, undo, retention and erasure. `docs/internals/history.md` has the rules.
+//! The change feed, undo and erasure. `docs/internals/history.md` has the rules.
 //!
 //! | module | role |
 //! |---|---|
-//! | `point_in_time` | timestamps, times, bookmarks and cursors, as users name them |
-//! | `time_travel` | transactions and statements that read the past |
 //! | `feed` | drives the change feed |
 //! | `commits` | lists commits, by summing up the feed |
 //! | `procedures` | the rows of the procedures |
 //! | `net_changes` | what a commit or a range of time has done to each entity |
 //! | `revert` | writes earlier contents as new versions |
-//! | `retention` | changes the policy, raises the horizon, and proposes collection |
-//! | `purge` | removes the tombstones of deleted nodes |
 //! | `erasure` | erases entities in all partitions |
 //! | `derived` | repeats an erasure in branches and predecessors |
 //! | `scrubbing` | waits until the nodes have rewritten their files |
@@ -21,15 +17,11 @@ pub(super) mod erasure;
 pub mod feed;
 mod live_edges;
 mod net_changes;
-pub mod point_in_time;
 mod procedures;
-pub(super) mod purge;
-pub(super) mod retention;
 mod revert;
 mod scrubbing;
-mod time_travel;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use kotoba_graph::{
     Cid, RequestId,
@@ -41,23 +33,34 @@ use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, Timestamp, WriteScope};
 
-use crate::{Transaction, TransactionManager};
+use crate::{manager::TransactionManager, transaction::Transaction};
 
 pub(super) fn refusal(what: impl Into<String>) -> ClusterError {
     ClusterError::new(ErrorCode::Statement, what)
 }
 
-impl TransactionManager {
-    async fn propose_history(
-        &self,
+/// The stored versions of one layout: their feed, their collection and their erasure.
+#[derive(Clone, Copy)]
+pub struct History<'a> {
+    pub(crate) manager: &'a Arc<TransactionManager>,
+}
+
+impl<'a> History<'a> {
+    pub fn of(manager: &'a Arc<TransactionManager>) -> Self {
+        Self { manager }
+    }
+
+    pub(crate) async fn propose_history(
+        self,
         partition: PartitionId,
         entry: &HistoryEntry,
     ) -> Result<Outcome, ClusterError> {
-        let until = self.proposer.large_step_deadline();
-        let turn = self.proposer.turn(until).await?;
+        let until = self.manager.proposer.large_step_deadline();
+        let turn = self.manager.proposer.turn(until).await?;
         let session = turn.session();
         let (request, acked_below) = (RequestId(session.request_id), RequestId(session.acked_below));
-        self.proposer
+        self.manager
+            .proposer
             .propose(
                 partition,
                 entry.encode(&session.client_id, request, acked_below),
@@ -143,7 +146,7 @@ impl Transaction {
     }
 
     /// Tells the client if the snapshot at a timestamp may have lost entities.
-    fn warn_of_erasure(&mut self, timestamp: Timestamp) -> Result<(), ClusterError> {
+    pub(crate) fn warn_of_erasure(&mut self, timestamp: Timestamp) -> Result<(), ClusterError> {
         if self.manager.retention()?.erased > timestamp {
             let description = "Entities whose history was erased since are left out, and so are their relationships of that time.";
             self.warn(

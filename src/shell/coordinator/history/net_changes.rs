@@ -18,7 +18,7 @@ use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
 use super::refusal;
-use crate::Transaction;
+use crate::{history::History, transaction::Transaction};
 
 /// The memory of an entity while it is planned, with its row and without its block.
 const ENTITY_BYTES: usize = 512;
@@ -27,13 +27,13 @@ const NAMED_IN_REFUSAL: usize = 10;
 
 /// The changes that a revert undoes.
 #[derive(Clone, Debug)]
-pub(super) enum Selection {
+pub(crate) enum Selection {
     Range(Range<Timestamp>),
     Commit(CommitId),
 }
 
 impl Selection {
-    pub(super) fn range(&self) -> Range<Timestamp> {
+    pub(crate) fn range(&self) -> Range<Timestamp> {
         match self {
             Self::Range(range) => range.clone(),
             Self::Commit(commit) => commit.timestamp..commit.timestamp.including(),
@@ -43,10 +43,10 @@ impl Selection {
 
 /// A hash of a version's labels and properties. A revert makes new versions, so only contents tell whether a change was undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Contents(Cid);
+pub(crate) struct Contents(Cid);
 
 impl Contents {
-    pub(super) fn of(block: &[u8]) -> Self {
+    pub(crate) fn of(block: &[u8]) -> Self {
         let canonical = Block::decode_with_marks(block).ok().and_then(|(block, marks)| {
             let node = NodeBlock { key: None, properties: block.into_properties() };
             node.encode_with(&Marks { edge_key: None, ..marks }).ok()
@@ -57,18 +57,18 @@ impl Contents {
 
 /// An entity before its first selected change, and after its last. `None`: it was not live.
 #[derive(Debug)]
-pub(super) struct NetChange {
-    pub(super) before: Option<Vec<u8>>,
-    pub(super) after: Option<Contents>,
+pub(crate) struct NetChange {
+    pub(crate) before: Option<Vec<u8>>,
+    pub(crate) after: Option<Contents>,
     /// An edge's endpoints, and the generation of its source. That is 0 if it is not known, and then an endpoint has been deleted.
-    pub(super) edge: Option<(Edge, u64)>,
+    pub(crate) edge: Option<(Edge, u64)>,
 }
 
 #[derive(Debug)]
-pub(super) struct NetChanges {
-    pub(super) entities: BTreeMap<Identity, NetChange>,
+pub(crate) struct NetChanges {
+    pub(crate) entities: BTreeMap<Identity, NetChange>,
     /// Some of the changes are older than feature level 10.
-    pub(super) has_unnamed: bool,
+    pub(crate) has_unnamed: bool,
     /// The last generation of each node that has ended.
     ended: BTreeMap<Identity, u64>,
     memory: Reservation,
@@ -111,7 +111,7 @@ fn is_detached(ended: &BTreeMap<Identity, u64>, edge: &Edge, source_generation: 
 impl Transaction {
     /// # Errors
     /// Also if a range of one timestamp has several commits: its user has most likely meant one of them.
-    pub(super) async fn net_changes(&self, selection: &Selection) -> Result<NetChanges, ClusterError> {
+    pub(crate) async fn net_changes(&self, selection: &Selection) -> Result<NetChanges, ClusterError> {
         let (entities, ended) = Default::default();
         let mut changes = NetChanges { entities, has_unnamed: false, ended, memory: self.core.page_memory() };
         let (range, mut commits, mut has_others) = (selection.range(), BTreeMap::new(), false);
@@ -178,7 +178,9 @@ impl Transaction {
         range: Range<Timestamp>,
         visit: &mut (dyn FnMut(ChangeEvent) -> Result<(), ClusterError> + Send),
     ) -> Result<(), ClusterError> {
-        let mut feed = self.manager.open_feed(&self.activity, FeedPosition::at(range.start), range.end).await;
+        let mut feed = History::of(&self.manager)
+            .open_feed(&self.activity, FeedPosition::at(range.start), range.end)
+            .await;
         loop {
             let events = feed.next_versions().await?;
             if events.is_empty() {
@@ -189,7 +191,7 @@ impl Transaction {
     }
 
     /// The live edges of nodes, in both directions.
-    pub(super) async fn edges_of(&mut self, nodes: &[Identity]) -> Result<Vec<Found>, ClusterError> {
+    pub(crate) async fn edges_of(&mut self, nodes: &[Identity]) -> Result<Vec<Found>, ClusterError> {
         let mut edges = Vec::new();
         for nodes in nodes.chunks(bound!(NAMED_MAX)) {
             let mut by_partition = BTreeMap::<PartitionId, Vec<Identity>>::new();

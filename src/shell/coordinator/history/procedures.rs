@@ -15,14 +15,18 @@ use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    erasure::{Request, Target},
-    feed::{authorship, change_row, contents, element_id, operation, text},
-    net_changes::Selection,
-    point_in_time::{self, PointInTime, integer},
-    refusal,
+use crate::{
+    effects::DeferredChange,
+    history::{
+        History,
+        erasure::{Request, Target},
+        feed::{authorship, change_row, contents, element_id, operation, text},
+        net_changes::Selection,
+        refusal,
+    },
+    past::point_in_time::{self, PointInTime, integer},
+    transaction::Transaction,
 };
-use crate::{Transaction, effects::DeferredChange};
 
 /// Versions in a page of `db.history`.
 const VERSIONS_PER_PAGE: u32 = 1000;
@@ -215,7 +219,7 @@ impl Transaction {
         } else {
             let from =
                 (arguments[0] != Value::Null).then(|| manager.point_in_time(&arguments[0])).transpose()?;
-            let from = manager.feed_start(from).await?;
+            let from = History::of(&manager).feed_start(from).await?;
             match self.end_of_range(&arguments[1]).await {
                 Err(error) if manager.is_before_origin(manager.point_in_time(&arguments[1])?, &error) => {
                     return Ok(Page { items: Vec::new(), resume: None });
@@ -226,7 +230,7 @@ impl Transaction {
         // The feed of the previous page has read ahead. Another call of the statement may have replaced it.
         let mut feed = match self.feed.take().filter(|feed| (feed.0.position, feed.1) == (from, end)) {
             Some(feed) => feed.0,
-            None => manager.open_feed(&self.activity, from, end).await,
+            None => History::of(&manager).open_feed(&self.activity, from, end).await,
         };
         let events = feed.next_page().await?;
         if events.is_empty() {

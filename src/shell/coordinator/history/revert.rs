@@ -21,7 +21,7 @@ use super::{
     net_changes::{Contents, NetChange, Selection},
     refusal,
 };
-use crate::{Transaction, random_bytes};
+use crate::{manager::random_bytes, transaction::Transaction};
 
 /// Entities that are compared at a time, and that a refusal names.
 const ENTITIES_AT_ONCE: usize = 4096;
@@ -74,7 +74,7 @@ struct Revert<'t> {
 
 impl Transaction {
     /// Returns a row for each entity that it changes.
-    pub(super) async fn revert(
+    pub(crate) async fn revert(
         &mut self,
         selection: &Selection,
         is_dry_run: bool,

@@ -12,8 +12,8 @@ use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    TransactionManager,
     calls::{self, Call, Reply},
+    history::History,
     supervision::activity::{Abort, Activity},
 };
 
@@ -40,10 +40,11 @@ impl ProjectionReaders {
     }
 }
 
-impl TransactionManager {
+impl History<'_> {
     /// Waits until all members have removed erased data from their files. Returns those that have not.
-    pub(super) async fn await_scrubbed(&self, wait: Duration) -> Result<Vec<String>, ClusterError> {
-        let (erased, began, meta) = (self.retention()?.erased, Instant::now(), self.router.handle.meta());
+    pub(crate) async fn await_scrubbed(self, wait: Duration) -> Result<Vec<String>, ClusterError> {
+        let (erased, began, meta) =
+            (self.manager.retention()?.erased, Instant::now(), self.manager.router.handle.meta());
         let waiting = meta.active().map(|(peer, member)| async move {
             let mut heard = began;
             loop {
@@ -62,23 +63,23 @@ impl TransactionManager {
     }
 
     /// The transactions that hold a projection now.
-    pub fn projection_readers(&self) -> ProjectionReaders {
+    pub fn projection_readers(self) -> ProjectionReaders {
         let reader = |(_, activity): (u64, Arc<Activity>)| {
             activity.projections().into_iter().map(move |(_, version)| (Arc::downgrade(&activity), version))
         };
-        ProjectionReaders(self.activities().flat_map(reader).collect())
+        ProjectionReaders(self.manager.activities().flat_map(reader).collect())
     }
 
     /// The last erasure that this node has removed from its files.
-    pub fn scrubbed(&self) -> Timestamp {
-        Timestamp(self.router.handle.database.scrubbed.load(Ordering::Acquire))
+    pub fn scrubbed(self) -> Timestamp {
+        Timestamp(self.manager.router.handle.database.scrubbed.load(Ordering::Acquire))
     }
 
-    async fn scrubbed_at(&self, peer: PeerId) -> Option<Timestamp> {
-        if peer == self.router.peer() {
+    async fn scrubbed_at(self, peer: PeerId) -> Option<Timestamp> {
+        if peer == self.manager.router.peer() {
             return Some(self.scrubbed());
         }
-        match calls::send(&self.router, peer, || Call::Scrubbed, UNRESPONSIVE_MAX).await {
+        match calls::send(&self.manager.router, peer, || Call::Scrubbed, UNRESPONSIVE_MAX).await {
             Ok(Some(Reply::Scrubbed(timestamp))) => Some(timestamp),
             _ => None,
         }

@@ -25,8 +25,9 @@ use kotoba_txn::Timestamp;
 
 pub(crate) use self::{executor::JobProgress, graph_cache::GraphCache};
 use crate::{
-    Transaction, TransactionManager,
-    history::{point_in_time, retention},
+    manager::TransactionManager,
+    past::{point_in_time, retention},
+    transaction::Transaction,
 };
 
 /// The named graphs and the erasures in one version of the registers.

@@ -6,7 +6,7 @@ use kotoba_placement::Register;
 use kotoba_query::gds::Catalog;
 use kotoba_rpc::error::ClusterError;
 
-use crate::TransactionManager;
+use crate::manager::TransactionManager;
 
 impl TransactionManager {
     /// Drops the named graphs whose definitions may repeat erased values, and returns their names. The others are rebuilt without the

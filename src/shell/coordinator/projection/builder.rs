@@ -36,7 +36,7 @@ use tokio::{
 };
 
 use super::{Demand, fence::StandingFence, retained::Retained};
-use crate::{TransactionManager, read::transport::ADMISSION_TIMEOUT};
+use crate::{manager::TransactionManager, read::transport::ADMISSION_TIMEOUT};
 
 /// How often the projection follows writes while no statement requests it.
 const REFRESH: Duration = Duration::from_secs(1);

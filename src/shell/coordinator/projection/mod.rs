@@ -41,8 +41,10 @@ use tokio::{
 
 use self::fence::StandingFence;
 pub(crate) use self::{fence::FenceCheck, memory::ProjectionMemory, warm_up::WarmUp};
-use super::{Transaction, TransactionManager, history::retention::ADVANCES_PER_PERIOD};
-use crate::{single_flight::SingleFlight, supervision::budget::Budget, timestamp::client::TimestampClient};
+use crate::{
+    manager::TransactionManager, past::retention::ADVANCES_PER_PERIOD, single_flight::SingleFlight,
+    supervision::budget::Budget, timestamp::client::TimestampClient, transaction::Transaction,
+};
 
 /// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
 const SHORT_WAIT: Duration = Duration::from_millis(20);

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use kotoba_isolation::projection::ProjectionSnapshot;
 use kotoba_query::{Projection, Share};
 
-use crate::{TransactionManager, supervision::activity::Abort};
+use crate::{manager::TransactionManager, supervision::activity::Abort};
 
 /// The approximate size of the pages that one changed entity copies.
 const CHANGE_BYTES: usize = 16 << 10;

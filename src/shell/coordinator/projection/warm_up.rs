@@ -17,7 +17,11 @@ use kotoba_query::{EntityKind, IndexKey};
 use kotoba_runtime::{MutexExt as _, fs, tasks};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{Databases, TransactionManager, history::retention::unless_stopped, read::remote::RemoteRequest};
+use crate::{
+    Databases,
+    manager::{TransactionManager, unless_stopped},
+    read::remote::RemoteRequest,
+};
 
 /// In the data directory. It is only a hint, so it is not flushed, and one that cannot be read counts as empty.
 const FILE: &str = "warm-up";

@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 use crate::{
     calls::{self, Call, Reply},
+    manager::step,
     read::transport::{ADMISSION_TIMEOUT, ReadService},
-    step,
 };
 
 /// Asks a node to admit a reader to the partitions that it leads.

@@ -11,7 +11,7 @@ use kotoba_isolation::{
 use kotoba_query::{Counted, GraphReads as _, NameKind};
 use kotoba_runtime::MutexExt as _;
 
-use crate::{Transaction, supervision::activity::Protocol};
+use crate::{supervision::activity::Protocol, transaction::Transaction};
 
 const KNOWN_LABELS_MAX: usize = 4096;
 

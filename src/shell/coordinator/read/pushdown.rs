@@ -26,7 +26,7 @@ use super::{
     value_codec::WireValues,
 };
 use crate::{
-    TransactionManager,
+    manager::TransactionManager,
     statement::{
         autocommit::{context, to_cluster_error},
         planning::reserve_plan,

@@ -13,7 +13,7 @@ use super::{
     pushdown::Apply,
     transport::{ReadService, ResponseSize},
 };
-use crate::{TransactionManager, contention::LockRequest};
+use crate::{contention::LockRequest, databases::Partitions, manager::TransactionManager};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RemoteRequest {
@@ -54,9 +54,9 @@ impl TransactionManager {
                 self.job(Box::pin(async move { Ok(encoded(&manager.apply_here(apply).await?)) })).await?
             }
             RemoteRequest::List => Ok(encoded(&self.registry.list())),
-            RemoteRequest::Page(partition, request) => {
-                Ok(encoded(&self.read_own_page(partition, request).await.map_err(|error| error.what())))
-            }
+            RemoteRequest::Page(partition, request) => Ok(encoded(
+                &Partitions::of(self).read_own_page(partition, request).await.map_err(|error| error.what()),
+            )),
             RemoteRequest::Directory => Ok(encoded(&self.databases()?.catch_up().await.is_ok())),
             RemoteRequest::WarmingUp(peer) => {
                 self.databases()?.warm_up.on_notice(peer);

@@ -15,7 +15,7 @@ use kotoba_txn::{Attempt, Holder, LeaderWindow, Record, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use super::transport::ResponseMemory;
-use crate::{TransactionManager, backoff, read::transport::ReadService};
+use crate::{backoff, manager::TransactionManager, read::transport::ReadService};
 
 pub(crate) struct NodeTransport<'a> {
     manager: &'a TransactionManager,

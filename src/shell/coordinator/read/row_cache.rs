@@ -11,7 +11,7 @@ use kotoba_placement::PartitionId;
 use kotoba_rpc::types::resources::NoProjection;
 use tokio::time::sleep;
 
-use crate::TransactionManager;
+use crate::manager::TransactionManager;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 

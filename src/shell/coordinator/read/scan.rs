@@ -17,7 +17,7 @@ use kotoba_query::{Fragment, NodeFilter, Scanned};
 use kotoba_rpc::error::ClusterError;
 use serde::{Deserialize, Serialize};
 
-use crate::{Transaction, TransactionManager};
+use crate::{manager::TransactionManager, transaction::Transaction};
 
 /// A round of a scan by labels.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -43,8 +43,8 @@ use tonic::Request;
 use super::fan_out::FanOut;
 use crate::{
     calls::{self, Call, Reply},
+    manager::step,
     read::batch_gate::BatchGate,
-    step,
     supervision::budget::Budget,
     timestamp::leader_window,
 };

@@ -24,7 +24,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, WriteScope};
 use tokio::time::{Instant, sleep};
 
-use crate::TransactionManager;
+use crate::manager::TransactionManager;
 
 /// The meta group's leader resumes an unfinished change that has stalled for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -13,7 +13,7 @@ use super::{
     catalogue::SchemaDriver,
     draft::{Build, CommitPlan, SchemaDraft},
 };
-use crate::{TransactionManager, statement::commands::partly_committed};
+use crate::{manager::TransactionManager, statement::commands::partly_committed};
 
 impl TransactionManager {
     /// Returns when all changes are in force. After any failure but an unknown outcome, none is.

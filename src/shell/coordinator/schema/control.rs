@@ -11,7 +11,7 @@ use kotoba_placement::database::ControlState;
 use kotoba_rpc::error::ClusterError;
 use tokio::time::{sleep, timeout};
 
-use crate::{TransactionManager, commit::proposal::RESPONSE_TIMEOUT, read::remote::RemoteRequest};
+use crate::{commit::proposal::RESPONSE_TIMEOUT, manager::TransactionManager, read::remote::RemoteRequest};
 
 /// How often a node without a replica polls while the database is in use, and otherwise: it may have missed an erasure.
 const ACTIVE_POLL: Duration = Duration::from_secs(2);

@@ -18,7 +18,10 @@ use kotoba_rpc::{
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
 
-use crate::{PAUSE, commit::proposal::RESPONSE_TIMEOUT, random_bytes, timestamp::client::TimestampClient};
+use crate::{
+    backoff::PAUSE, commit::proposal::RESPONSE_TIMEOUT, manager::random_bytes,
+    timestamp::client::TimestampClient,
+};
 
 /// A node's access to the registers.
 #[derive(Debug)]

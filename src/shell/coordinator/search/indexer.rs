@@ -38,7 +38,7 @@ use super::{
     LocalIndex, Status,
     resources::{Charge, Footprint, WriterPermit},
 };
-use crate::TransactionManager;
+use crate::manager::TransactionManager;
 
 /// How often an index follows writes while no search asks, and how long changes wait for a commit.
 const REFRESH: Duration = Duration::from_secs(1);

@@ -34,7 +34,7 @@ use tokio::{
 
 pub(crate) use self::resources::SearchResources;
 use self::resources::WriterQueue;
-use super::{Transaction, TransactionManager};
+use crate::{manager::TransactionManager, transaction::Transaction};
 
 /// How long a search waits for a round or a build, counted from the start of that work. Then it scans.
 const WAIT: Duration = Duration::from_secs(10);
@@ -134,22 +134,32 @@ impl LocalIndex {
     }
 }
 
-impl TransactionManager {
-    fn index_id(&self, SearchIndex { kind, entity, labels, properties, .. }: &SearchIndex) -> IndexId {
-        let cluster = self.router.handle.meta().cluster_id;
+/// The search indexes of one layout on this node.
+#[derive(Clone, Copy)]
+pub struct SearchIndexes<'a> {
+    manager: &'a TransactionManager,
+}
+
+impl<'a> SearchIndexes<'a> {
+    pub fn of(manager: &'a TransactionManager) -> Self {
+        Self { manager }
+    }
+
+    fn index_id(self, SearchIndex { kind, entity, labels, properties, .. }: &SearchIndex) -> IndexId {
+        let cluster = self.manager.router.handle.meta().cluster_id;
         // After an erasure every index is built again: its files keep deleted documents.
-        let erased = self.retention().unwrap_or_default().erased;
+        let erased = self.manager.retention().unwrap_or_default().erased;
         let bytes = postcard::to_vec(&(cluster, erased, kind, entity, labels, properties));
         xxhash_rust::xxh3::xxh3_128(&bytes.expect("plain data always encodes"))
     }
 
     /// Whether the files of all indexes were begun after an erasure.
-    pub fn has_search_indexes_from(&self, erased: Timestamp) -> bool {
-        self.search.built_after.load(Ordering::Acquire) >= erased.0
+    pub fn has_search_indexes_from(self, erased: Timestamp) -> bool {
+        self.manager.search.built_after.load(Ordering::Acquire) >= erased.0
     }
 
     pub(crate) async fn view_of(
-        &self,
+        self,
         index: &SearchIndex,
         snapshot: Option<&ReadSnapshot>,
     ) -> Option<SearchView> {
@@ -157,18 +167,18 @@ impl TransactionManager {
             Some((local, snapshot)) => local.view(snapshot).await,
             None => None,
         };
-        let metrics = &self.router.handle.shared.metrics.search;
+        let metrics = &self.manager.router.handle.shared.metrics.search;
         if view.is_some() { &metrics.hits } else { &metrics.misses }.inc();
         view
     }
 
-    fn local_index(&self, index: &SearchIndex) -> Option<Arc<LocalIndex>> {
+    fn local_index(self, index: &SearchIndex) -> Option<Arc<LocalIndex>> {
         let id = search::is_supported(index.kind).then(|| self.index_id(index))?;
         let add = || {
-            self.search.added.notify_one();
+            self.manager.search.added.notify_one();
             Arc::default()
         };
-        Some(Arc::clone(self.search.indexes().entry(id).or_insert_with(add)))
+        Some(Arc::clone(self.manager.search.indexes().entry(id).or_insert_with(add)))
     }
 }
 
@@ -181,7 +191,9 @@ impl Transaction {
                 status.contents.as_ref().is_some_and(|contents| contents.timestamp >= timestamp);
             status.is_unavailable || has_reached && !status.is_linking
         };
-        for local in Vec::from_iter(indexes.iter().filter_map(|index| self.manager.local_index(index))) {
+        for local in Vec::from_iter(
+            indexes.iter().filter_map(|index| SearchIndexes::of(&self.manager).local_index(index)),
+        ) {
             local.request(timestamp);
             drop(local.status.subscribe().wait_for(is_over).await);
         }

@@ -15,7 +15,7 @@ use kotoba_search::{self as search, IndexDirectory};
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 use super::{IndexId, indexer};
-use crate::TransactionManager;
+use crate::{manager::TransactionManager, search::SearchIndexes};
 
 /// The pause before a retry.
 const RETRY: Duration = Duration::from_secs(5);
@@ -74,7 +74,8 @@ impl Supervisor {
     ) -> Result<bool, ClusterError> {
         let erased = manager.retention()?.erased;
         // The files of closed indexes are outdated by an erasure too.
-        self.has_orphans |= !manager.database().id.is_default() && !manager.has_search_indexes_from(erased);
+        self.has_orphans |= !manager.database().id.is_default()
+            && !SearchIndexes::of(manager).has_search_indexes_from(erased);
         // A tie-breaker holds no data, so its searches scan. An idle database closes its indexes, and keeps their files.
         let defined = if manager.router.peer().is_tie_breaker() || !is_active {
             BTreeMap::new()
@@ -161,7 +162,7 @@ fn definitions(manager: &TransactionManager) -> Result<BTreeMap<IndexId, SearchI
         .search_indexes
         .into_iter()
         .filter(|index| search::is_supported(index.kind));
-    Ok(indexes.map(|index| (manager.index_id(&index), index)).insert_all())
+    Ok(indexes.map(|index| (SearchIndexes::of(manager).index_id(&index), index)).insert_all())
 }
 
 fn name_of(id: IndexId) -> String {

@@ -25,7 +25,12 @@ use super::{
     options::BeginOptions,
     results::{Buffer, Rows, Stream},
 };
-use crate::{Transaction, TransactionManager, random_bytes, supervision::activity::Activity};
+use crate::{
+    history::History,
+    manager::{TransactionManager, random_bytes},
+    supervision::activity::Activity,
+    transaction::Transaction,
+};
 
 /// How long a statement is retried after its first conflict. It matches the drivers' retry time.
 pub(super) const RETRY_PERIOD: Duration = Duration::from_secs(30);
@@ -67,7 +72,8 @@ impl TransactionManager {
         self.authorize(activity, &statement)?;
         options.allow(&statement)?;
         if statement.erases() {
-            let buffer = Box::pin(self.run_erasing(activity, options, &statement, parameters)).await?;
+            let buffer =
+                Box::pin(History::of(self).run_erasing(activity, options, &statement, parameters)).await?;
             return Ok((Rows::Buffered(buffer), self.freshness_of_writes()));
         }
         if !statement.is_read_only() {

@@ -17,10 +17,10 @@ use kotoba_runtime::Step;
 use tokio::sync::oneshot;
 
 use crate::{
-    Transaction, TransactionManager,
     databases::transaction::Administration,
-    history::retention::unless_stopped,
+    manager::{TransactionManager, unless_stopped},
     schema::draft::{Definition, SchemaDraft},
+    transaction::Transaction,
 };
 
 const DATA: &str = "data";

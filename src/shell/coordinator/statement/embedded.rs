@@ -33,8 +33,9 @@ use super::{
     use_clause::second_database,
 };
 use crate::{
-    Transaction, TransactionManager,
+    manager::TransactionManager,
     supervision::activity::{Abort, Activity},
+    transaction::Transaction,
 };
 
 /// Hashes of statements whose latest run was long. They skip the inline attempt.

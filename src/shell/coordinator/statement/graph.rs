@@ -24,7 +24,7 @@ use kotoba_rpc::{
 use kotoba_runtime::sleep_until;
 use tokio::time::timeout;
 
-use crate::Transaction;
+use crate::transaction::Transaction;
 
 impl Transaction {
     /// Replaces the indexes of a schema by those that the transaction's own commands leave.

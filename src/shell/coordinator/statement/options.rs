@@ -8,7 +8,7 @@ use kotoba_rpc::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
 use kotoba_txn::Timestamp;
 
 use super::use_clause::no_data_in_system;
-use crate::{Transaction, history::point_in_time::PointInTime};
+use crate::{past::point_in_time::PointInTime, transaction::Transaction};
 
 /// The status code for a bookmark that this cluster has not issued.
 pub const INVALID_BOOKMARK: &str = "Neo.ClientError.Transaction.InvalidBookmark";

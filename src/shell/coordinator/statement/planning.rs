@@ -16,7 +16,7 @@ use kotoba_rpc::{error::ErrorCode, types::Role};
 use kotoba_runtime::MutexExt as _;
 
 use crate::{
-    TransactionManager,
+    manager::TransactionManager,
     supervision::activity::{Abort, Activity},
 };
 

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 use super::autocommit::RETRY_PERIOD;
 use crate::{
-    Transaction, TransactionManager, statement::options::BeginOptions, supervision::activity::Activity,
+    manager::TransactionManager, statement::options::BeginOptions, supervision::activity::Activity,
+    transaction::Transaction,
 };
 
 impl TransactionManager {

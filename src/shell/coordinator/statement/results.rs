@@ -11,8 +11,8 @@ use kotoba_query::{Cursor, EntityRef, Error, Graph, Notification, NumericIds, Sh
 use kotoba_rpc::types::Table;
 
 use crate::{
-    Transaction,
     supervision::activity::{Activity, Protocol},
+    transaction::Transaction,
 };
 
 /// Rows that are taken at a time where all are wanted.

@@ -20,11 +20,12 @@ use super::{
     use_clause::second_database,
 };
 use crate::{
-    Transaction, TransactionManager,
+    manager::TransactionManager,
     supervision::{
         activity::{Activity, Client},
         drain::WorkGuard,
     },
+    transaction::Transaction,
 };
 
 /// One client's statements. After an error it is to be [rolled back](Self::roll_back).

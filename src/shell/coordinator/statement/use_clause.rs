@@ -12,8 +12,8 @@ use kotoba_rpc::{
 
 use super::options::BeginOptions;
 use crate::{
-    TransactionManager,
-    history::point_in_time::PointInTime,
+    manager::TransactionManager,
+    past::point_in_time::PointInTime,
     supervision::activity::{Activity, Protocol},
 };
 

@@ -28,7 +28,7 @@ use kotoba_txn::Timestamp;
 use tokio::{sync::Notify, time::Instant};
 
 use super::registry::Registration;
-use crate::{TransactionManager, contention::Contention};
+use crate::{contention::Contention, manager::TransactionManager};
 
 const TERMINATED: &str = "Neo.ClientError.Transaction.Terminated";
 

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::activity::Abort;
-use crate::{PAUSE, TransactionManager};
+use crate::{backoff::PAUSE, manager::TransactionManager};
 
 /// How long open transactions may go on before they are aborted.
 const GRACE: Duration = Duration::from_secs(1);

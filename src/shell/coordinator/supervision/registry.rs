@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::activity::{Abort, Activity};
 use crate::{
-    TransactionManager,
+    manager::TransactionManager,
     read::{remote::RemoteRequest, value_codec::WireValues},
 };
 

@@ -15,7 +15,7 @@ use kotoba_runtime::MutexExt as _;
 use serde::{Deserialize, Serialize};
 
 use super::registry::PEER_TIMEOUT;
-use crate::{Transaction, read::remote::RemoteRequest};
+use crate::{read::remote::RemoteRequest, transaction::Transaction};
 
 /// Beyond this many statements a node forgets the cheaper half.
 const STATEMENTS_MAX: usize = 1000;

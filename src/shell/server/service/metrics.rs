@@ -13,7 +13,7 @@ use std::{
 use futures_util::future::join_all;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, PeerId, RoleKind};
-use kotoba_coordinator::{ArchiveStatus, Databases};
+use kotoba_coordinator::{ArchiveStatus, Databases, history::History};
 use kotoba_graph::history::Usage;
 use kotoba_node::{
     handle::{NodeHandle, status::GroupStatus},
@@ -159,7 +159,7 @@ async fn other_groups(handle: &NodeHandle) -> Vec<GroupStatus> {
 fn is_erasure_pending(databases: &Arc<Databases>) -> Result<bool, ClusterError> {
     let directory = databases.default.router.handle.shared.directory();
     for home in directory.all().filter_map(|(id, _)| databases.get(id.home())) {
-        if home.scrubbed() < home.retention()?.erased {
+        if History::of(&home).scrubbed() < home.retention()?.erased {
             return Ok(true);
         }
     }

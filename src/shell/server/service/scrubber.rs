@@ -8,7 +8,7 @@ use std::{
 };
 
 use kotoba_consensus::raft::ReadMode;
-use kotoba_coordinator::{Databases, TransactionManager};
+use kotoba_coordinator::{Databases, SearchIndexes, TransactionManager, history::History};
 use kotoba_node::{
     handle::{Command, ReadUntil, of_request},
     queue::Queue,
@@ -78,7 +78,8 @@ impl Scrubber {
             sleep(PAUSE).await;
         }
         self.catch_up().await?;
-        let (mut reported, readers, listed) = (began, self.transactions.projection_readers(), Instant::now());
+        let (mut reported, readers, listed) =
+            (began, History::of(&self.transactions).projection_readers(), Instant::now());
         let mut turn = Some(self.turn.lock().await);
         turn.iter_mut().for_each(|request| **request += 1);
         loop {
@@ -94,7 +95,10 @@ impl Scrubber {
                 ("tables", tables),
                 ("log", log),
                 ("queue", !id.is_default() || self.queue.scrub(erased.0).await?),
-                ("search indexes", self.transactions.current().has_search_indexes_from(erased)),
+                (
+                    "search indexes",
+                    SearchIndexes::of(&self.transactions.current()).has_search_indexes_from(erased),
+                ),
                 ("open transactions", readers.have_ended(listed.elapsed() >= GRACE)),
             ];
             let left = Vec::from_iter(parts.iter().filter(|(_, is_done)| !is_done).map(|(name, _)| *name));

@@ -10,7 +10,7 @@ use super::{
     pages::Page, passes, reader::MvccReader,
 };
 use crate::{
-    Block, Cid, Generation, history,
+    Block, Cid, Generation,
     read::closed,
     read::validation,
     state::horizon,
@@ -20,7 +20,6 @@ use crate::{
         stored::Stored,
         transaction,
     },
-    transfer::cut,
 };
 
 /// Rows that are examined for one response, at most.

@@ -27,7 +27,7 @@ pub use self::{
 };
 pub use crate::model::block::Identity;
 pub use crate::state::index::{ValueHash, brief};
-use crate::{Block, Marks, model::block_contents::BlockContents, read::validation::ConflictQuery};
+use crate::{Marks, model::block_contents::BlockContents, read::validation::ConflictQuery};
 
 /// The admission index of a reader that no leader has admitted. Only a replica that is [closed](kotoba_txn::closed_timestamp) at its
 /// timestamp serves it, and no intent concerns it. It is above all real indexes. Callers use the highest one for "any state".

@@ -19,10 +19,7 @@ use crate::{
         rows::{self, KEY_PREFIX, Origin, VersionItem, When},
         stored::Stored,
     },
-    transfer::{
-        copy::{PAGE_BYTES, Page},
-        cut,
-    },
+    transfer::copy::{PAGE_BYTES, Page},
 };
 
 /// The timestamps must be closed in the partition.

@@ -3,30 +3,18 @@
 //! Every version gets an explicit timestamp and a change row. The partition also adds up what the versions contribute to the digests
 //! of their sources.
 
-use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position};
 use kotoba_placement::database::SealEpoch;
 use kotoba_store::graph_store::{Batch, GraphStore, StoreError};
-use kotoba_txn::{Outcome, Timestamp};
+use kotoba_txn::Timestamp;
 
-use super::Record;
-use crate::{
-    Cid,
-    apply::Applying,
-    state::{
-        changes::Activation,
-        content,
-        digest::{id_sum, row_sum, version_sum},
-        guard::Defined,
-        horizon::Sweep,
-        layout, level,
-        overlay::Before,
-        rows::{self, Applied, Creation, VersionItem, When},
-        seal::Seal,
-        session::Sessions,
-        stored::{Builder, Stored},
-    },
+use crate::state::{
+    changes::Activation,
+    digest::row_sum,
+    layout, level,
+    rows::{self, Applied},
+    seal::Seal,
 };
 
 /// The row of the sum, which only a partition that is being loaded has.

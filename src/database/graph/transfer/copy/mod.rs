@@ -17,8 +17,7 @@ mod record;
 
 use bytes::Bytes;
 use kotoba_placement::database::LayoutId;
-use kotoba_store::graph_store::StoreError;
-use kotoba_txn::{Outcome, Timestamp};
+use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -28,12 +27,8 @@ pub use self::{
     pin::oldest_pin,
     record::{Entries, Record},
 };
+use crate::model::command::{self, KIND_COPY};
 pub use crate::state::session::SessionCopy;
-use crate::{
-    apply::Applying,
-    model::command::{self, KIND_COPY},
-    state::session::Sessions,
-};
 
 /// A log entry of a copy. Each is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

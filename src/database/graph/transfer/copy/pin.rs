@@ -10,7 +10,7 @@ use kotoba_store::graph_store::{ReadView, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::{apply::Applying, state::rows};
+use crate::state::rows;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Pin {

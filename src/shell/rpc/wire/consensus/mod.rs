@@ -149,14 +149,14 @@ pub fn message_to_wire(group: GroupId, message: &Message) -> Option<v1::RaftMess
             position: Some(position_to_wire(reply.position)),
             next_offset: reply.next_offset,
         }),
-        Body::ReadIndex(ReadIndex { question, mode }) => Out::ReadIndex(v1::ReadIndex {
-            boot: question.boot.0,
-            number: question.number,
+        Body::ReadIndex(ReadIndex { id, mode }) => Out::ReadIndex(v1::ReadIndex {
+            boot: id.boot.0,
+            number: id.number,
             mode: read_mode_to_wire(*mode).into(),
         }),
-        Body::ReadIndexReply(ReadIndexReply { question, index }) => Out::ReadIndexReply(v1::ReadIndexReply {
-            boot: question.boot.0,
-            number: question.number,
+        Body::ReadIndexReply(ReadIndexReply { id, index }) => Out::ReadIndexReply(v1::ReadIndexReply {
+            boot: id.boot.0,
+            number: id.number,
             index: index.map_or(0, |index| index.0),
         }),
         Body::Delegate(delegate) => Out::Delegate(delegate_to_wire(delegate)),
@@ -466,14 +466,14 @@ fn snapshot_reply_from_wire(reply: &v1::SnapshotReply) -> Result<Body, WireError
 }
 
 fn read_index_from_wire(ask: v1::ReadIndex) -> Body {
-    let question = ReadIndexId { boot: BootEpoch(ask.boot), number: ask.number };
-    Body::ReadIndex(ReadIndex { question, mode: read_mode_from_wire(ask.mode) })
+    let id = ReadIndexId { boot: BootEpoch(ask.boot), number: ask.number };
+    Body::ReadIndex(ReadIndex { id, mode: read_mode_from_wire(ask.mode) })
 }
 
 fn read_index_reply_from_wire(reply: v1::ReadIndexReply) -> Result<Body, WireError> {
-    let question = ReadIndexId { boot: BootEpoch(reply.boot), number: reply.number };
+    let id = ReadIndexId { boot: BootEpoch(reply.boot), number: reply.number };
     let index = (reply.index > 0).then_some(index(reply.index)?);
-    Ok(Body::ReadIndexReply(ReadIndexReply { question, index }))
+    Ok(Body::ReadIndexReply(ReadIndexReply { id, index }))
 }
 
 fn append_from_wire(term: Term, append: v1::Append) -> Result<(Body, InboundPayload), WireError> {

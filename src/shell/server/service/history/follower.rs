@@ -5,9 +5,10 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use kotoba_coordinator::{
     TransactionManager,
     history::{
+        History,
         feed::{CHANGE_COLUMNS, FeedReader, change_row},
-        point_in_time,
     },
+    past::point_in_time,
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::history::{ChangeEvent, FeedPosition};
@@ -88,7 +89,7 @@ impl Follower {
         let memory = loop {
             let feed = match &mut self.feed {
                 Some(feed) => feed,
-                none => none.insert(self.manager.follow_feed(self.position).await?),
+                none => none.insert(History::of(&self.manager).follow_feed(self.position).await?),
             };
             if self.events.is_empty() {
                 self.events = feed.next_page().await?.into();

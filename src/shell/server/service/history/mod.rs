@@ -12,6 +12,7 @@ use kotoba_rpc::error::ClusterError;
 use tonic::{Request, Response, Status};
 
 use super::{ResponseStream, Services, access::Permit, answer};
+use kotoba_coordinator::history::History;
 
 #[tonic::async_trait]
 impl HistoryService for Services {
@@ -58,7 +59,7 @@ impl Services {
         manager.drain.admit()?;
         let from =
             (!from.is_empty()).then(|| manager.point_in_time(&Value::String(from.into()))).transpose()?;
-        let position = manager.feed_start(from).await?;
+        let position = History::of(&manager).feed_start(from).await?;
         let responses = follower::start(manager, position, follow);
         // A client that keeps its stream open does not keep the node from stopping.
         let commands = serving.router.handle.commands.clone();
@@ -77,7 +78,7 @@ impl Services {
             horizon: retention.horizon().0,
             versions: usage.map(|usage| usage.versions),
             bytes: usage.map(|usage| usage.bytes),
-            erasure_pending: serving.transactions.scrubbed() < retention.erased,
+            erasure_pending: History::of(&serving.transactions).scrubbed() < retention.erased,
         })
     }
 }

@@ -7,7 +7,10 @@ use axum::{
     http::{StatusCode, request::Parts},
 };
 use kotoba_base::limits::PAGE_STATEMENT_MAX;
-use kotoba_coordinator::history::commits::{CommitGroup, CommitQuery, Side};
+use kotoba_coordinator::history::{
+    History,
+    commits::{CommitGroup, CommitQuery, Side},
+};
 use kotoba_query::temporal;
 use kotoba_txn::Timestamp;
 use serde::Deserialize;
@@ -40,7 +43,8 @@ impl Http {
         };
         let transactions = &viewer.services.serving()?.transactions;
         let manager = Arc::clone(transactions);
-        let listing = transactions.job(Box::pin(async move { manager.list_commits(query).await }));
+        let listing =
+            transactions.job(Box::pin(async move { History::of(&manager).list_commits(query).await }));
         let Ok(page) = timeout(PAGE_STATEMENT_MAX, listing).await else {
             let why = "The commits could not be listed in time: use db.changes with a short range.";
             return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));

@@ -7,7 +7,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{Transaction, TransactionManager, supervision::activity::Activity};
+use crate::{manager::TransactionManager, supervision::activity::Activity, transaction::Transaction};
 
 /// How long after the beginning of a pause clients wait for its end. A partition without a majority must not hold up all others.
 const PAUSE_MAX: Duration = Duration::from_secs(10);

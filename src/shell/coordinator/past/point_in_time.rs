@@ -15,8 +15,7 @@ use kotoba_runtime::clock;
 use kotoba_txn::Timestamp;
 use tokio::time::timeout;
 
-use super::refusal;
-use crate::TransactionManager;
+use crate::{history::refusal, manager::TransactionManager};
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 const CURSOR: &str = "cursor";
@@ -134,7 +133,7 @@ pub fn cursor(position: FeedPosition, cluster: &str) -> String {
     format!("{CURSOR}:{}:{}", short(cluster), BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
 }
 
-pub(super) fn datetime(micros: u64) -> Value {
+pub(crate) fn datetime(micros: u64) -> Value {
     let (seconds, nanoseconds) =
         ((micros / MICROS_PER_SECOND).cast_signed(), (micros % MICROS_PER_SECOND) as u32 * 1000);
     Value::DateTime(DateTime { seconds, nanoseconds, zone: Zone::Offset(0) })
@@ -149,7 +148,7 @@ pub(crate) fn time_of(timestamp: Timestamp, anchors: &TimeAnchors) -> Value {
     anchors.time_of(timestamp.0).map_or(Value::Null, datetime)
 }
 
-pub(super) const fn integer(timestamp: Timestamp) -> Value {
+pub(crate) const fn integer(timestamp: Timestamp) -> Value {
     Value::Integer(timestamp.0.cast_signed())
 }
 
@@ -201,7 +200,7 @@ impl TransactionManager {
     }
 
     /// Whether a point has no timestamp only because the database is younger. The failed call has refreshed the anchors.
-    pub(super) fn is_before_origin(&self, point: PointInTime, error: &ClusterError) -> bool {
+    pub(crate) fn is_before_origin(&self, point: PointInTime, error: &ClusterError) -> bool {
         let origin = self.router.handle.database.anchors().origin();
         error.code() == ErrorCode::Expired
             && matches!((point, origin), (PointInTime::Time(micros), Some(origin)) if micros < origin)

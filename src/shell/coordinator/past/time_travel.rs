@@ -15,7 +15,7 @@ use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
 use super::point_in_time::PointInTime;
-use crate::{Transaction, TransactionManager, supervision::activity::Activity};
+use crate::{manager::TransactionManager, supervision::activity::Activity, transaction::Transaction};
 
 type ScannedPage = (Vec<Found>, Option<Vec<u8>>);
 

@@ -1,4 +1,4 @@
-//! Changes the [retention policy](Retention), raises its horizon, and proposes collection to the partitions that this node leads.
+//! Raises the retention horizon, and proposes collection to the partitions that this node leads.
 
 use std::{
     collections::BTreeMap,
@@ -9,58 +9,38 @@ use std::{
 use kotoba_consensus::raft::GroupId;
 use kotoba_graph::history::{HistoryEntry, Retention};
 use kotoba_placement::{PartitionId, Register};
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::{Instant, sleep};
 
-use crate::TransactionManager;
+use crate::{
+    databases::Partitions,
+    history::History,
+    manager::{TransactionManager, unless_stopped},
+    past::retention::{ADVANCES_PER_PERIOD, decode},
+};
 
 /// How often a node looks for work, and the longest pause between two rises of the horizon.
 const TICK: Duration = Duration::from_secs(1);
+
 const ADVANCE_INTERVAL_MAX: Duration = Duration::from_mins(1);
-/// How many times the horizon rises in one retention period.
-pub(crate) const ADVANCES_PER_PERIOD: u64 = 10;
 
-impl TransactionManager {
-    /// The policy as of the last timestamp that this node has allocated, or a later one.
-    pub fn retention(&self) -> Result<Retention, ClusterError> {
-        decode(self.router.handle.database.registers().get(Register::Retention))
-    }
-
-    /// `change` also gets an issued timestamp, and is called again after a concurrent change.
-    pub(crate) async fn change_retention(
-        &self,
-        mut change: impl FnMut(&mut Retention, Timestamp) -> Result<(), ClusterError> + Send,
-    ) -> Result<(), ClusterError> {
-        let changing = self.registers.change_register(Register::Retention, |bytes| {
-            let before = decode(bytes)?;
-            let mut after = before.clone();
-            change(&mut after, self.router.known())?;
-            Ok((after != before).then(|| after.encode()))
-        });
-        changing.await.map(drop)
-    }
-
+impl History<'_> {
     /// Collects a partition up to the horizon, with one entry in flight. Returns whether nothing is left.
-    async fn collect(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
-        if !self.release_pins(partition).await? {
+    async fn collect(self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
+        if !Partitions::of(self.manager).release_pins(partition).await? {
             return Ok(false);
         }
-        let reads = Arc::clone(&self.router.reads);
-        if !self.step(true, move || reads.is_collectable(partition, horizon)).await?? {
+        let reads = Arc::clone(&self.manager.router.reads);
+        if !self.manager.step(true, move || reads.is_collectable(partition, horizon)).await?? {
             return Ok(true);
         }
         while self.propose_history(partition, &HistoryEntry::Collect(horizon)).await? == Outcome::Unfinished
-            && self.router.routing.leads(partition.group())
+            && self.manager.router.routing.leads(partition.group())
         {}
         // A lock may have held it back.
         Ok(false)
     }
-}
-
-pub(crate) fn decode(bytes: &[u8]) -> Result<Retention, ClusterError> {
-    Retention::decode(bytes)
-        .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "the retention policy cannot be read"))
 }
 
 /// Raises the horizon while this node leads the meta group.
@@ -113,7 +93,7 @@ pub(crate) async fn collect(weak: Weak<TransactionManager>) {
             if collected.get(&partition) >= Some(&horizon) {
                 continue;
             }
-            match unless_stopped(&manager, manager.collect(partition, horizon)).await {
+            match unless_stopped(&manager, History::of(&manager).collect(partition, horizon)).await {
                 Some(Ok(true)) => _ = collected.insert(partition, horizon),
                 Some(Err(error)) => tracing::debug!(%partition, %error, "history was not collected"),
                 Some(Ok(false)) => {}
@@ -124,7 +104,7 @@ pub(crate) async fn collect(weak: Weak<TransactionManager>) {
 }
 
 /// Returns after a pause, once the policy gives work. `None`: the node has stopped, or the layout is replaced.
-pub(super) async fn tick(
+pub(crate) async fn tick(
     weak: &Weak<TransactionManager>,
     has_work: fn(&Retention) -> bool,
 ) -> Option<(Arc<TransactionManager>, Retention)> {
@@ -139,19 +119,4 @@ pub(super) async fn tick(
         }
         registers.changed().await.ok()?;
     }
-}
-
-/// A stopped node must not be kept alive by retries.
-pub(crate) fn unless_stopped<T>(
-    manager: &TransactionManager,
-    work: impl Future<Output = T>,
-) -> impl Future<Output = Option<T>> {
-    // Boxed, so that the tasks of idle databases stay small.
-    Box::pin(async move {
-        tokio::select! {
-            biased;
-            () = manager.router.handle.commands.closed() => None,
-            done = work => Some(done),
-        }
-    })
 }

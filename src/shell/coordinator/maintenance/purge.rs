@@ -17,8 +17,12 @@ use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::{Instant, sleep};
 
-use super::retention::{ADVANCES_PER_PERIOD, tick, unless_stopped};
-use crate::TransactionManager;
+use crate::{
+    history::History,
+    maintenance::horizon::tick,
+    manager::{TransactionManager, unless_stopped},
+    past::retention::ADVANCES_PER_PERIOD,
+};
 
 /// The age of a fence. A node that writes knows a later timestamp by then, so that hardly any edge is refused.
 const FENCE_AGE: Duration = Duration::from_millis(1200);
@@ -36,7 +40,7 @@ pub(crate) async fn run(weak: Weak<TransactionManager>) {
         if Instant::now() < due {
             continue;
         }
-        match unless_stopped(&manager, manager.purge(&mut purged)).await {
+        match unless_stopped(&manager, History::of(&manager).purge(&mut purged)).await {
             Some(Ok(true)) => due = Instant::now() + interval,
             Some(Ok(false)) => {}
             Some(Err(error)) => tracing::debug!(%error, "tombstones were not removed"),
@@ -45,15 +49,17 @@ pub(crate) async fn run(weak: Weak<TransactionManager>) {
     }
 }
 
-impl TransactionManager {
+impl History<'_> {
     /// Runs one pass. `purged` has the timestamp below which each partition is done. Returns whether every tombstone could be removed.
-    async fn purge(
-        self: &Arc<Self>,
-        purged: &mut BTreeMap<PartitionId, Timestamp>,
-    ) -> Result<bool, ClusterError> {
+    async fn purge(self, purged: &mut BTreeMap<PartitionId, Timestamp>) -> Result<bool, ClusterError> {
         // Read these before the fence's timestamp is issued.
-        let led = self.router.partitions().filter(|partition| self.router.routing.leads(partition.group()));
-        let collected = led.map(|partition| Ok((partition, self.router.reads.oldest_snapshot(partition)?)));
+        let led = self
+            .manager
+            .router
+            .partitions()
+            .filter(|partition| self.manager.router.routing.leads(partition.group()));
+        let collected =
+            led.map(|partition| Ok((partition, self.manager.router.reads.oldest_snapshot(partition)?)));
         let (mut is_fenced, mut is_complete) = (false, true);
         for (partition, end) in collected.collect::<Result<Vec<_>, ClusterError>>()? {
             let (start, mut after, mut is_done) =
@@ -62,8 +68,9 @@ impl TransactionManager {
                 continue;
             }
             loop {
-                let reads = Arc::clone(&self.router.reads);
-                let purge = self.step(true, move || reads.find_purge(partition, start..end, after)).await??;
+                let reads = Arc::clone(&self.manager.router.reads);
+                let purge =
+                    self.manager.step(true, move || reads.find_purge(partition, start..end, after)).await??;
                 after = purge.resume;
                 if !purge.is_empty() {
                     is_fenced = is_fenced || self.fence().await?;
@@ -79,27 +86,26 @@ impl TransactionManager {
         Ok(is_complete)
     }
 
-    async fn fence(&self) -> Result<bool, ClusterError> {
-        let fence = HistoryEntry::Fence(self.timestamps.allocate_timestamp(self.router.deadline()).await?);
+    async fn fence(self) -> Result<bool, ClusterError> {
+        let fence = HistoryEntry::Fence(
+            self.manager.timestamps.allocate_timestamp(self.manager.router.deadline()).await?,
+        );
         sleep(FENCE_AGE).await;
-        let outcomes =
-            try_join_all(self.router.partitions().map(|partition| self.propose_history(partition, &fence)))
-                .await?;
+        let outcomes = try_join_all(
+            self.manager.router.partitions().map(|partition| self.propose_history(partition, &fence)),
+        )
+        .await?;
         Ok(outcomes.iter().all(|outcome| *outcome == Outcome::Done))
     }
 
-    async fn purge_nodes(
-        self: &Arc<Self>,
-        partition: PartitionId,
-        purge: Purge,
-    ) -> Result<bool, ClusterError> {
-        let mut reader = self.fresh_reader(&self.internal_activity()).await?;
+    async fn purge_nodes(self, partition: PartitionId, purge: Purge) -> Result<bool, ClusterError> {
+        let mut reader = self.fresh_reader(&self.manager.internal_activity()).await?;
         let op = Arc::new(ReadOp::History(purge.query()));
         let read = |partition| PartitionRead {
             limit: bound!(EDGES_PER_ENTRY, 2),
             ..PartitionRead::new(partition, Arc::clone(&op))
         };
-        let (mut requests, mut is_done) = (Vec::from_iter(self.router.partitions().map(read)), true);
+        let (mut requests, mut is_done) = (Vec::from_iter(self.manager.router.partitions().map(read)), true);
         while !requests.is_empty() {
             let responses = reader.core.fetch(requests.clone()).await?;
             for (request, response) in std::mem::take(&mut requests).into_iter().zip(responses) {
@@ -111,7 +117,9 @@ impl TransactionManager {
                     .extend(response.resume.map(|resume| PartitionRead { after: Some(resume), ..request }));
             }
         }
-        match purge.tombstones_entry(self.timestamps.allocate_timestamp(self.router.deadline()).await?) {
+        match purge.tombstones_entry(
+            self.manager.timestamps.allocate_timestamp(self.manager.router.deadline()).await?,
+        ) {
             Some(entry) if is_done => Ok(self.propose_history(partition, &entry).await? == Outcome::Done),
             _ => Ok(is_done),
         }
