@@ -2,6 +2,8 @@
 """Wall time of builds and checks in fresh clones of a commit and of a baseline. Needs an idle machine, and up to hours.
 
   first    the README's first command until `ready`
+  tests    the README's test command
+  install  `cargo install` of the program
   release  a clean release build, and a rebuild after an edit of the transaction code
   suite    the README's simulation suite until its first part starts
   ci       a cold `.ci/run`, and a warm `.ci/quick` after the same edit, which is compared with the baseline's cold run
@@ -20,8 +22,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-# The second is its path in release 4e3137c6.
-EDITED = ["src/shell/coordinator/commit/two_phase.rs", "src/node/txn/commit/two_phase.rs"]
+# The second is its path in release c3c9cbcd.
+EDITED = ["src/shell/coordinator/commit/two_phase.rs", "src/session/src/commit/two_phase.rs"]
 RELEASE_BUILD = "cargo build --release --locked"
 COLD_RUN = "cold `.ci/run`"
 Seconds = dict[str, float]
@@ -69,6 +71,14 @@ def first(clone: Path) -> Seconds:
     return {"fresh clone to `ready`": timed(clone, readme_command(clone, "cargo"), until=r"^ready ")}
 
 
+def tests(clone: Path) -> Seconds:
+    return {"the README's test command": timed(clone, readme_command(clone, "cargo test"))}
+
+
+def install(clone: Path) -> Seconds:
+    return {"`cargo install`": timed(clone, "cargo install --locked --path . --root target/installed")}
+
+
 def release(clone: Path) -> Seconds:
     clean = timed(clone, RELEASE_BUILD)
     edit(clone)
@@ -88,7 +98,9 @@ def ci(clone: Path) -> Seconds:
     return seconds
 
 
-MEASURES: dict[str, Callable[[Path], Seconds]] = {"first": first, "release": release, "suite": suite, "ci": ci}
+MEASURES: dict[str, Callable[[Path], Seconds]] = {
+    "first": first, "tests": tests, "install": install, "release": release, "suite": suite, "ci": ci,
+}
 
 
 @contextlib.contextmanager
@@ -113,7 +125,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("measures", nargs="+", choices=MEASURES)
     parser.add_argument("--commit", default="HEAD")
-    parser.add_argument("--baseline", default="4e3137c6")
+    parser.add_argument("--baseline", default="c3c9cbcd")
     parser.add_argument("--no-baseline", action="store_true", help="time only the commit")
     options = parser.parse_args()
     print(f"| seconds | {options.baseline} | {options.commit} | ratio |\n|---|--:|--:|--:|", flush=True)

@@ -131,26 +131,36 @@ fn garbage_and_shared_values_are_not_charged() {
     }
 }
 
+fn assert_spills(statement: &str) {
+    let (_alone, graph) = (alone(), people(300));
+    let expected =
+        run_on(Source { has_projection: false, has_files: true }, &graph, statement, 1 << 30, usize::MAX);
+    assert_eq!((expected.code, expected.files), (None, 0), "{statement}");
+    for has_projection in [false, true] {
+        let source = Source { has_projection, has_files: true };
+        let outcome = run_on(source, &graph, statement, LIMIT, usize::MAX);
+        assert_eq!((outcome.code, outcome.rows), (None, expected.rows), "{statement}");
+        assert!(outcome.files > 0 && outcome.peak_bytes < LIMIT * 3 / 2, "{statement}: {outcome:?}");
+    }
+}
+
 #[test]
 fn what_does_not_fit_in_memory_goes_to_temporary_files_with_the_same_result() {
-    let _alone = alone();
-    let graph = people(300);
-    for statement in [
-        "MATCH (a:P), (b:P) RETURN a.name, b ORDER BY a.i + b.i DESC, a.name",
-        "MATCH (a:P), (b:P) WITH a.name + b.name AS k, count(*) AS n, collect(b.i) AS l RETURN k, n, l ORDER BY k",
+    assert_spills(
         "UNWIND range(1, 150000) AS i WITH DISTINCT {i: i % 100000} AS m RETURN count(*), sum(m.i)",
+    );
+}
+
+#[test]
+#[ignore = "slow: .ci/full slow-tests"]
+fn sorts_and_aggregations_spill_with_the_same_result() {
+    assert_spills("MATCH (a:P), (b:P) RETURN a.name, b ORDER BY a.i + b.i DESC, a.name");
+    assert_spills(
+        "MATCH (a:P), (b:P) WITH a.name + b.name AS k, count(*) AS n, collect(b.i) AS l RETURN k, n, l ORDER BY k",
+    );
+    assert_spills(
         "UNWIND range(1, 150000) AS i WITH i % 90000 AS k, avg(i) AS a, min(toString(i)) AS m RETURN sum(k * a), max(m)",
-    ] {
-        let expected =
-            run_on(Source { has_projection: false, has_files: true }, &graph, statement, 1 << 30, usize::MAX);
-        assert_eq!((expected.code, expected.files), (None, 0), "{statement}");
-        for has_projection in [false, true] {
-            let source = Source { has_projection, has_files: true };
-            let outcome = run_on(source, &graph, statement, LIMIT, usize::MAX);
-            assert_eq!((outcome.code, outcome.rows), (None, expected.rows), "{statement}");
-            assert!(outcome.files > 0 && outcome.peak_bytes < LIMIT * 3 / 2, "{statement}: {outcome:?}");
-        }
-    }
+    );
 }
 
 #[test]

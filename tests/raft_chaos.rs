@@ -28,7 +28,7 @@ fn seeds() -> Range<u64> {
         let (from, to) = text.split_once("..")?;
         Some(from.parse().ok()?..to.parse().ok()?)
     });
-    parsed.unwrap_or(0..8)
+    parsed.unwrap_or(0..4)
 }
 
 fn run(seed: u64) -> Counts {

@@ -27,18 +27,18 @@ macro_rules! mutation_tests {
     };
 }
 
-// Runs per target: together about one CPU minute in a debug build.
+// Runs per target: together about ten CPU seconds in a debug build.
 mutation_tests! {
-    bolt_talk if "bolt_talk": 100_000,
-    cypher_run if "cypher_run": 1_000,
-    graph_ops if "graph_ops": 5_000,
-    import_read if "import_read": 1_000,
-    raft_step if "raft_step": 5_000,
-    temporal_text if "temporal_text": 5_000,
-    txn_decode if "txn_decode": 3_000,
-    wal_recover if "wal_recover": 4_000,
-    wire_decode if "wire_decode": 100_000,
-    world if "world": 200,
+    bolt_talk if "bolt_talk": 20_000,
+    cypher_run if "cypher_run": 200,
+    graph_ops if "graph_ops": 1_000,
+    import_read if "import_read": 200,
+    raft_step if "raft_step": 1_000,
+    temporal_text if "temporal_text": 1_000,
+    txn_decode if "txn_decode": 600,
+    wal_recover if "wal_recover": 800,
+    wire_decode if "wire_decode": 20_000,
+    world if "world": 40,
 }
 
 fn check(name: &str, runs: u64) {

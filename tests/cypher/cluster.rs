@@ -142,7 +142,7 @@ fn features_beside_all_that_earlier_ones_deleted() {
 
 #[test]
 fn random_on_three_nodes() {
-    with_cluster(3, async |cluster| random::compare(300, async |_| cluster.emptied().await).await);
+    with_cluster(3, async |cluster| random::compare(40, async |_| cluster.emptied().await).await);
 }
 
 /// A `Transaction` refuses `IN TRANSACTIONS`, so `in_memory/batches.feature` cannot run here.

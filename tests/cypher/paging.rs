@@ -71,6 +71,7 @@ fn of_patterns() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn of_ties_subqueries_and_lists() {
     assert_pages(
         &Conditions::ALL,

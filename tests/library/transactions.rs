@@ -484,6 +484,7 @@ async fn contend(statements: &'static [&'static str]) -> Vec<i64> {
 
 /// Optimistic clients would lose seven commits of eight. Only those abort that began before the key was hot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn transactions_queue_for_a_hot_counter() {
     const INCREMENT: &str = "MATCH (c:Counter {k: 1}) SET c.n = c.n + 1 RETURN c.n";
     for statements in [

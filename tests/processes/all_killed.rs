@@ -22,6 +22,7 @@ async fn all_killed_at_once_under_load_come_back_with_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_graceful_stop_ends_with_success_and_loses_nothing() {
     let mut cluster = Cluster::start(16).await;
     let load = Load::start(&cluster, 3, 2).await;

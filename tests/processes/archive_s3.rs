@@ -142,6 +142,7 @@ fn said(command: &mut Command) -> (String, bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_restore_repeats_a_request_that_gets_no_response() {
     let server = Server::start();
     let mut cluster = server.start_node(&[]);

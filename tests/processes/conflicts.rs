@@ -40,6 +40,7 @@ fn assert_count(driver: &mut Driver, statement: &str, expected: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_commit_conflicts_with_writes_of_the_properties_that_it_has_read() {
     // Each read comes before `SET n.y = 2` of another client.
     let reads = [

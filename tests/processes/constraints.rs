@@ -85,6 +85,7 @@ async fn only_one_concurrent_write_of_a_unique_value_succeeds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_constraint_whose_client_is_gone_is_completed() {
     let mut cluster = Cluster::prepare(1, 16);
     cluster.launch(0);

@@ -52,6 +52,7 @@ async fn one_partition_heals_with_damaged_tables_on_two_of_three_nodes() {
 
 /// Two of three nodes hold some writes. One of them loses the tail of its log, and then runs with only the third.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_node_that_lost_the_end_of_its_log_forgets_nothing_and_comes_back() {
     let mut cluster = Cluster::start(4).await;
     let (victim, behind, other) = (1, 2, 0);
@@ -113,6 +114,7 @@ async fn a_replica_that_lost_its_state_is_replaced() {
 
 /// Two of three logs are damaged at different entries. One of those has its only other copy in the other damaged log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn entries_lost_on_two_of_three_nodes_are_repaired_from_intact_copies() {
     let mut cluster = start_keeping(3, 4).await;
     let client = cluster.client(Duration::from_secs(30)).await;
@@ -170,6 +172,7 @@ async fn entries_lost_on_two_of_three_nodes_are_repaired_from_intact_copies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
     let mut cluster = start_keeping(3, 4).await;
     let client = cluster.client(Duration::from_secs(30)).await;
@@ -225,6 +228,7 @@ async fn a_node_that_meets_a_damaged_table_while_it_starts_goes_on_and_heals() {
 
 /// While the only node with an intact copy is down, the partition waits, and both other nodes report the lost entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_partition_waits_for_the_only_node_with_an_intact_entry() {
     let mut cluster = start_keeping(3, 4).await;
     let counter = mark_on_all(&cluster).await;
@@ -260,6 +264,7 @@ async fn a_partition_waits_for_the_only_node_with_an_intact_entry() {
 
 /// A lost entry is not needed if a running node has its effect in its tables.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_snapshot_replaces_an_entry_that_two_logs_have_lost() {
     let mut cluster = start_keeping(3, 4).await;
     let counter = mark_on_all(&cluster).await;

@@ -121,6 +121,7 @@ async fn purge_and_undrop_address_one_database() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn an_erasure_follows_lineage_and_spares_a_source() {
     let (cluster, client) = start(1).await;
     let create = format!(

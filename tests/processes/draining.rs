@@ -100,6 +100,7 @@ async fn a_stop_waits_until_the_result_of_a_committed_write_is_fetched() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn routing_tables_lose_a_paused_node_until_it_resumes() {
     let mut cluster = Cluster::start(4).await;
     let (client, victim) = (cluster.client(WAIT_TIMEOUT).await, bolt_address(&cluster, 0).await);

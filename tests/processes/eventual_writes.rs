@@ -79,6 +79,7 @@ async fn a_lone_node_queues_writes_and_delivers_them_when_the_others_return() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn queued_writes_take_effect_once_while_nodes_are_killed() {
     const CLIENTS: u64 = 4;
     const WRITES: u64 = 500;

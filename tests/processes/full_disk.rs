@@ -30,6 +30,7 @@ pub(crate) fn half_of_the_reserve(cluster: &Cluster) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn members_at_their_reserves_serve_reads_backups_retention_and_a_new_node() {
     let (mut cluster, client) = start(2).await;
     rows(&client, "UNWIND range(1, 20) AS i CREATE (:Doc {i: i})").await;

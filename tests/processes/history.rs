@@ -83,6 +83,7 @@ async fn create_ring(client: &Client, nodes: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_consumer_that_restarts_from_its_cursor_rebuilds_the_graph_while_leaders_die() {
     let (mut cluster, client) = start(4).await;
     create_ring(&client, 30).await;
@@ -187,6 +188,7 @@ async fn an_accidental_delete_is_read_past_and_reverted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn the_past_is_read_only_restorable_and_expires_with_a_clear_error() {
     let (mut cluster, client) = start(4).await;
     create_ring(&client, 20).await;

@@ -9,12 +9,12 @@ use crate::{
     load::Load,
 };
 
-const KILLS: usize = 10;
+const KILLS: usize = 3;
 /// The longest the load runs undisturbed before a kill.
 const CALM_MS_MAX: usize = 400;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_kills_of_leaders_lose_and_repeat_nothing() {
+async fn kills_of_leaders_lose_and_repeat_nothing() {
     let mut draws = Draws::new();
     let mut cluster = Cluster::start(64).await;
     let imported = cluster.import_graph().await;

@@ -71,6 +71,7 @@ async fn a_members_public_identity_is_no_credential() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_wiped_member_rejoins_with_the_password_or_an_admins_approval() {
     let mut cluster = start().await;
     cluster.kill(2);

@@ -62,6 +62,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_fourth_node_joins_under_load_and_takes_its_share() {
     let mut cluster = Cluster::start(16).await;
     let load = Load::start(&cluster, 4, 3).await;
@@ -149,6 +150,7 @@ async fn a_dead_node_is_removed_where_enough_others_are_left() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_node_without_votes_holds_everything_and_a_drained_one_nothing() {
     let mut cluster = Cluster::start(8).await;
     let load = Load::start(&cluster, 3, 2).await;

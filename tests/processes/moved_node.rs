@@ -86,6 +86,7 @@ async fn a_second_node_under_a_members_name_is_refused_without_harm() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_directory_that_was_replaced_stops_and_starts_no_more() {
     // One that dials most of the others, and one that is dialled by all of them.
     for replaced in [0, 2] {

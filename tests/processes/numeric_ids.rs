@@ -91,6 +91,7 @@ async fn numeric_ids_are_small_and_unique_and_outlive_a_restart_and_a_restore() 
 
 /// A coordinator reads the partitions that other nodes lead with one call each.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn every_coordinator_returns_the_id_that_a_partition_has_assigned() {
     let cluster = Cluster::start(8).await;
     let mut drivers = Vec::new();
@@ -194,6 +195,7 @@ async fn add_in_every_way(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn every_way_in_gives_small_distinct_ids_that_outlive_copies_and_repartitioning() {
     let (mut cluster, client) = start_alone(4, "").await;
     let mut ids = BTreeMap::new();

@@ -166,6 +166,7 @@ async fn results_are_exact_and_bounded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn every_commit_is_listed_from_either_end() {
     let (cluster, page) = Page::start().await;
     page.run("UNWIND range(1, 12000) AS i CREATE (:Bulk)");

@@ -22,6 +22,7 @@ use crate::{
 const PAUSES: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_paused_leader_steps_down_and_serves_no_stale_read() {
     let mut cluster = Cluster::start(16).await;
     let load = Load::start(&cluster, 4, 2).await;

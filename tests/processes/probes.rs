@@ -53,6 +53,7 @@ async fn a_node_without_quorum_is_live_and_not_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn partitions_without_a_leader_leave_the_other_nodes_ready() {
     let mut cluster = Cluster::prepare(3, 16);
     (0..3).for_each(|node| cluster.launch_with_settings(node, "replication_factor = 1"));

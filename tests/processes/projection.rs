@@ -134,6 +134,7 @@ async fn a_reader_of_a_fenced_graph_sees_the_next_write_of_any_kind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn without_a_full_copy_a_node_loses_its_projection_with_its_first_partition() {
     const PLAN: &str = "EXPLAIN MATCH (p:P)-->() RETURN count(*)";
     let (mut cluster, bolt) = start(&[&["--full-copy=never"][..], &["--full-copy=always"], &[]]).await;

@@ -42,6 +42,7 @@ async fn until_warned(cluster: &Cluster, warning: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_dead_node_is_replaced_under_load_and_gets_its_replicas_back() {
     let mut cluster = Cluster::prepare(4, 8);
     (0..4).for_each(|node| cluster.launch_with_settings(node, SETTINGS));

@@ -72,6 +72,7 @@ pub(crate) async fn until_idle(cluster: &Cluster, node: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
     const PARTITIONS: u32 = 8;
     // Two voters with half of the partitions each, so that the learner can hear of half a transaction.
@@ -148,6 +149,7 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn projections_and_a_learner_do_not_keep_each_other_busy() {
     let mut cluster = Cluster::start(8).await;
     let learner = cluster.add_node("far");

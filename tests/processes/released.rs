@@ -75,6 +75,7 @@ async fn check(cluster: &Cluster, left: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_directory_of_release_0_1_goes_on_after_kills_at_any_moment() {
     let (mut cluster, left) = prepare(RELEASE_0_1);
     fs::rename(left.join("data"), &cluster.nodes[0].data_dir).expect("both are in one directory");
@@ -278,6 +279,7 @@ async fn a_migration_serves_no_data_until_a_dead_member_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_migration_replaces_a_replica_that_lost_its_state() {
     let (mut cluster, acknowledged) = prepare_cluster(CLUSTERS[1]);
     crate::damaged_log::remove_state(&cluster.nodes[0].data_dir.join("tables"), 0);

@@ -53,6 +53,7 @@ async fn a_restore_to_the_past_checks_the_first_import_against_a_constraint_that
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_constraint_that_the_restored_data_violates_stays_and_is_reported() {
     let nodes = Archived::start(1, OFTEN).await;
     let client = &nodes.client;

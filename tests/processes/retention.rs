@@ -9,6 +9,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn deleted_nodes_and_their_relationships_leave_nothing() {
     let (cluster, client) = start(4).await;
     let create = ["node", "create", "--label", "Session", "--key", "someone@example.org"];

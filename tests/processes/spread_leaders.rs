@@ -35,6 +35,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_restarted_node_regains_its_preferred_leaderships() {
     let mut cluster = Cluster::prepare(3, PARTITIONS);
     for node in 0..3 {

@@ -122,6 +122,7 @@ async fn the_advice_of_the_refusal_frees_the_quota_despite_a_named_graph() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_small_database_gets_a_projection_after_a_large_one_has_taken_the_memory() {
     const MEMORY: f64 = 8.0 * 1024.0 * 1024.0;
     let (cluster, client) = start(&["--projection-memory=8MiB"]).await;

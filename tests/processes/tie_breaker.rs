@@ -57,6 +57,7 @@ fn holds_secret(path: &Path) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn two_nodes_and_a_tie_breaker_survive_the_loss_of_any_one() {
     let mut cluster = start().await;
     let load = Load::start(&cluster, 2, 4).await;

@@ -215,6 +215,7 @@ async fn a_read_of_all_partitions_ends_under_full_load_and_sees_one_state() {
 /// Each transaction reads all partitions and writes one, which a single node commits without locks. Two that miss each other's writes draw
 /// the same ticket.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn no_ticket_is_drawn_twice_while_one_node_becomes_three() {
     let mut cluster = Cluster::prepare(1, PARTITIONS);
     cluster.launch(0);

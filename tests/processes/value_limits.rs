@@ -97,6 +97,7 @@ async fn streamed(asker: &mut Asker, depth: usize) -> String {
 
 /// More of the largest values than a message may have, all in one partition.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_graph_of_large_values_is_exported_as_it_was_imported() {
     let mut cluster = Cluster::prepare(1, 1);
     cluster.launch(0);

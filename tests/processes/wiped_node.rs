@@ -45,6 +45,7 @@ async fn a_wiped_node_rejoins_under_the_same_command_line_and_takes_its_place() 
 /// Node 2 misses a write that 1 and 3 acknowledge. Then 3 loses its disk and 1 is down. If the empty node 3 voted under its old identity,
 /// it would elect 2, and the write would be lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_wiped_node_neither_votes_nor_counts_before_it_has_caught_up() {
     let (one, two, three) = (0, 1, 2);
     let mut cluster = Cluster::start(4).await;

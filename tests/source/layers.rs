@@ -245,3 +245,20 @@ fn no_crate_compiles_a_file_outside_of_its_package() {
         assert!(!fs::read_to_string(&file).expect("readable source").contains(&outside), "{file}");
     }
 }
+
+/// `rustdoc` takes seconds for a crate, so those without examples opt out. A new example must not go untested.
+#[test]
+fn a_crate_without_doctests_has_no_code_block() {
+    for (directory, _) in crates().into_values() {
+        let mut all = Vec::new();
+        if fs::read_to_string(directory.join("Cargo.toml")).expect("a manifest").contains("doctest = false") {
+            files(&directory, &[], &mut all);
+        }
+        for (file, _) in all {
+            let source = fs::read_to_string(&file).expect("readable source");
+            let count = |fence: &str| source.matches(fence).count();
+            let fences = count("/// ```") + count("//! ```");
+            assert_eq!(fences, 2 * count(" ```text"), "{file} has a code block");
+        }
+    }
+}

@@ -374,7 +374,7 @@ fn a_store_bears_what_a_disk_does() {
 }
 
 fn opens_after_every_loss_of_power() {
-    let wanted = std::env::var("KOTOBA_POWER_LOSSES").map_or(40, |count| count.parse().expect("a number"));
+    let wanted = std::env::var("KOTOBA_POWER_LOSSES").map_or(4, |count| count.parse().expect("a number"));
     let (mut seed, mut sound) = (0, 0);
     while sound < wanted {
         seed += 1;

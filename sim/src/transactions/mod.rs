@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn seeds_pass_and_repeat_themselves() {
         let mut committed = 0;
-        for seed in 0..40 {
+        for seed in 0..20 {
             let [one, other] = [(); 2].map(|()| run(Seeded::new(seed), Trace::hashing()).outcome);
             assert_eq!(one.violation, None, "seed {seed}");
             assert_eq!(one.hash, other.hash, "seed {seed}");

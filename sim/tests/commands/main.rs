@@ -19,6 +19,7 @@ fn last_line(text: &str) -> &str {
 }
 
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn a_batch_too_small_for_rare_situations_passes() {
     // The default 200 seeds, shortened for a debug build. `.ci/readme` runs them at full length.
     let text = Workspace::new("small").run("", "$SIM run --short", 0);
@@ -88,6 +89,7 @@ fn every_part_runs_within_any_budget() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn the_madsim_build_shows_progress_and_is_outside_the_budget() {
     let workspace = Workspace::new("slow");
     let line = "$SIM suite --engine madsim --budget 9s --first-seed 40 --jobs 1 --output json";
@@ -112,6 +114,7 @@ fn the_madsim_build_shows_progress_and_is_outside_the_budget() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn the_fast_engine_runs_while_madsim_builds() {
     let workspace = Workspace::new("background");
     let mut suite = workspace

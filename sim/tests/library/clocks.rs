@@ -39,6 +39,7 @@ fn clocks_that_drift_too_far_break_leases_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn a_false_time_of_day_breaks_inherited_reads_and_nothing_else() {
     // About one seed in 17 shows it. With the current core, such seeds are dense in this range.
     let failed: Vec<_> = (136..400).filter_map(|seed| run(seed, Clocks::FalseWall).1).take(3).collect();

@@ -145,6 +145,7 @@ fn small_commits_leave_few_segments_and_a_directory_has_one_writer() {
 
 #[cfg(feature = "fulltext")]
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn a_large_merge_waits_for_a_permit_keeps_concurrent_changes_and_returns_the_permit() {
     let (temporary, (index, _)) = (tempfile::tempdir().unwrap(), kinds().pop().unwrap());
     let text = |seed: u32| {

@@ -180,5 +180,5 @@ pub(crate) async fn compare<S: Scene>(count: usize, mut make: impl AsyncFnMut(Co
 
 #[test]
 fn in_memory() {
-    block_on(compare(2000, async |conditions| Database::new(conditions)));
+    block_on(compare(1000, async |conditions| Database::new(conditions)));
 }

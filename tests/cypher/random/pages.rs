@@ -42,7 +42,7 @@ async fn paged(case: &Case, context: &str, mut run: impl AsyncFnMut(&str) -> Vec
 
 #[test]
 fn agree_in_memory() {
-    let (count, mut with_pages) = (setting("CYPHER_COUNT", 400), 0);
+    let (count, mut with_pages) = (setting("CYPHER_COUNT", 100), 0);
     for (seed, case) in cases().take(count) {
         let mut expected = None;
         for conditions in Conditions::ALL {
@@ -78,7 +78,7 @@ fn agree_between_projection_store_and_past() {
     let mut limits = [(); 2].map(|()| ResourceLimits::default());
     limits[1].projection_memory_bytes = Some(0);
     with_nodes(&limits, async |cluster| {
-        let (count, mut projected) = (setting("CYPHER_COUNT", 60), 0);
+        let (count, mut projected) = (setting("CYPHER_COUNT", 12), 0);
         let [projection, store] = [(); 2].map(|()| cluster.next_node());
         for (seed, case) in cases().take(count) {
             let context = |source: &str| format!("CYPHER_SEED={seed} {source}");

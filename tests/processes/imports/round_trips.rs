@@ -141,6 +141,7 @@ async fn import(cluster: &Cluster, database: &str, files: &[String]) -> Finished
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_random_graph_comes_back_from_every_format_or_is_refused() {
     let (cluster, mut generator) = (start().await, Generator { draws: Draws::new(), is_tabular: true });
     let create = async |name: &str| {
