@@ -83,7 +83,7 @@ fn run_at(level: FeatureLevel, bytes: &[u8], situations: &mut Situations) {
     }
     twin.note(situations);
     state.check_digest();
-    reads::check(&mut choices, &state.store, &twin, level);
+    reads::check(&mut choices, &state.store, &twin);
     let rows = state.rows();
 
     let mut batched = State::empty(level);

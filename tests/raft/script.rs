@@ -535,7 +535,7 @@ fn describe_write(plan: &WritePlan) -> String {
     parts.join(", ")
 }
 
-fn question(question: ReadIndexId) -> String {
+fn read_index_id(question: ReadIndexId) -> String {
     format!("{}.{}", question.boot.0, question.number)
 }
 
@@ -599,10 +599,10 @@ fn describe(message: &Message) -> String {
         },
         Body::LogStart(start) => format!("log begins behind {}", start.position),
         Body::SnapshotReply(reply) => format!("snapshot {} next {}", reply.position, reply.next_offset),
-        Body::ReadIndex(ask) => format!("read? {} {:?}", question(ask.question), ask.mode),
+        Body::ReadIndex(ask) => format!("read? {} {:?}", read_index_id(ask.id), ask.mode),
         Body::ReadIndexReply(reply) => match reply.index {
-            Some(index) => format!("read {} at {index}", question(reply.question)),
-            None => format!("read {} not confirmed", question(reply.question)),
+            Some(index) => format!("read {} at {index}", read_index_id(reply.id)),
+            None => format!("read {} not confirmed", read_index_id(reply.id)),
         },
     };
     format!("{from}>{to} {term} {body}")

@@ -1,7 +1,6 @@
 //! Everything that can be read, against the twin.
 
 use kotoba_db_cluster::{
-    FeatureLevel,
     graph::{
         Cid, Value,
         read::{
@@ -18,7 +17,7 @@ use super::{
 };
 use crate::choices::Choices;
 
-pub(super) fn check(choices: &mut Choices<'_>, store: &MemoryStore, twin: &Twin, level: FeatureLevel) {
+pub(super) fn check(choices: &mut Choices<'_>, store: &MemoryStore, twin: &Twin) {
     let ok = "a store in memory is read";
     for (&cid, expected) in &twin.entities {
         assert_eq!(entity(store, GROUP, cid).expect(ok), Some(entity_of(twin, cid, expected)));

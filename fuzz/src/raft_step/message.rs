@@ -295,7 +295,7 @@ impl Liar<'_, '_, '_> {
         })
     }
 
-    fn read_op(&mut self) -> ReadIndexId {
+    fn read_index_id(&mut self) -> ReadIndexId {
         // Ids from the replica's first incarnations and first read index requests.
         ReadIndexId { boot: BootEpoch(1 + self.choices.below(2)), number: 1 + self.choices.below(3) }
     }
@@ -305,12 +305,12 @@ impl Liar<'_, '_, '_> {
     }
 
     fn read_index(&mut self) -> Body {
-        Body::ReadIndex(ReadIndex { read_op: self.read_op(), mode: self.mode() })
+        Body::ReadIndex(ReadIndex { id: self.read_index_id(), mode: self.mode() })
     }
 
     fn read_index_reply(&mut self) -> Body {
         let index = (!self.choices.once_in(4)).then(|| self.index());
-        Body::ReadIndexReply(ReadIndexReply { read_op: self.read_op(), index })
+        Body::ReadIndexReply(ReadIndexReply { id: self.read_index_id(), index })
     }
 
     fn append_reply(&mut self) -> Body {

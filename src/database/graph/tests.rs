@@ -28,8 +28,7 @@ use kotoba_store::graph_store::{GraphStore, MemoryStore};
 use proptest::prelude::*;
 
 use super::{
-    model::dag_cbor,
-    state::{content, index, keys, layout, level, rows},
+    state::{content, keys, layout, level, rows},
     testing::*,
     *,
 };
