@@ -272,6 +272,7 @@ fn statements_too_complex_to_plan_are_refused() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn large_patterns_that_release_f32e9b9_ran_are_planned() {
     let _alone = alone();
     let mut graph = MemoryGraph::new();

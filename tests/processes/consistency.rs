@@ -109,6 +109,7 @@ async fn sessions_follow_bookmarks_across_nodes_with_and_without_a_projection() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_learner_that_nobody_has_read_answers_without_voters_and_after_a_restart() {
     let mut cluster = Cluster::prepare(1, 8);
     cluster.launch(0);

@@ -131,6 +131,7 @@ async fn routing_tables_lose_a_paused_node_until_it_resumes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_node_that_was_paused_drops_a_commit_that_its_driver_has_given_up() {
     let mut cluster = Cluster::start(4).await;
     let mut bolt = Driver::routed(&bolt_address(&cluster, 0).await);

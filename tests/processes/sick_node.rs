@@ -17,6 +17,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_starved_node_is_named_everywhere_leads_nothing_and_recovers() {
     let cluster = Cluster::start(6).await;
     let sick = cluster.leader_of(Group::Meta).await;

@@ -44,6 +44,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn snapshots_obey_the_rate_limit_and_are_resent_after_corruption() {
     let mut cluster = Cluster::prepare(3, 1);
     (0..3).for_each(|node| cluster.launch_with_settings(node, SETTINGS));

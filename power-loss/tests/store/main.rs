@@ -359,21 +359,37 @@ fn nothing_is_written_to_tables_that_others_have_replaced() {
     assert!(rows(&store).is_ok_and(|rows| rows.contains_key(&vec![0, 0, 0, 2, 1])), "a durable row is lost");
 }
 
-/// This is one test, because only one disk can be watched at a time. It must fail for a store with its own journal, as in release 0.1.
-#[test]
-fn a_store_bears_what_a_disk_does() {
-    what_finds_no_room_takes_none();
-    the_disk_is_full_when_only_a_merge_could_help_and_has_no_room();
-    nothing_is_written_to_tables_that_others_have_replaced();
-    assert_eq!(flushes_waited_for(open_default, Duration::from_secs(60)), 0, "nobody waits for a flush");
-    assert_ne!(flushes_waited_for(journaled::open, Duration::from_secs(2)), 0, "those who wait go unnoticed");
-    let written = bytes_written(open_default);
-    println!("bytes written for each byte of a row: {written:.2}");
-    assert!(written < 1.2, "a row is written once, not {written} times");
-    opens_after_every_loss_of_power();
+/// Only one disk can be watched at a time.
+fn alone() -> std::sync::MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-fn opens_after_every_loss_of_power() {
+#[test]
+fn a_full_disk_loses_nothing() {
+    let _alone = alone();
+    what_finds_no_room_takes_none();
+    nothing_is_written_to_tables_that_others_have_replaced();
+}
+
+#[test]
+#[ignore = "slow: .ci/full slow-tests"]
+fn a_merge_without_room_is_reported() {
+    let _alone = alone();
+    the_disk_is_full_when_only_a_merge_could_help_and_has_no_room();
+}
+
+#[test]
+fn a_row_is_written_once_and_nobody_waits_for_a_flush() {
+    let _alone = alone();
+    assert_eq!(flushes_waited_for(open_default, Duration::from_secs(60)), 0, "nobody waits for a flush");
+    let written = bytes_written(open_default);
+    assert!(written < 1.2, "a row is written once, not {written} times");
+}
+
+#[test]
+fn the_store_opens_after_every_loss_of_power() {
+    let _alone = alone();
     let wanted = std::env::var("KOTOBA_POWER_LOSSES").map_or(4, |count| count.parse().expect("a number"));
     let (mut seed, mut sound) = (0, 0);
     while sound < wanted {
@@ -384,8 +400,14 @@ fn opens_after_every_loss_of_power() {
         sound += losses.sound.into_inner();
     }
     println!("the store was sound after {sound} losses of power");
+}
 
-    // The check must catch a store whose own journal is flushed only now and then.
+/// The control: the checks must catch a store whose own journal is flushed only now and then, as in release 0.1.
+#[test]
+#[ignore = "slow: .ci/full slow-tests"]
+fn a_store_with_its_own_journal_fails_the_checks() {
+    let _alone = alone();
+    assert_ne!(flushes_waited_for(journaled::open, Duration::from_secs(2)), 0, "those who wait go unnoticed");
     let found = (1..=8).any(|seed| {
         let losses = lose_power(seed, 2, false, journaled::open);
         !losses.faults.into_inner().expect("nobody panics with it").is_empty()

@@ -33,7 +33,8 @@ pub(super) struct Server(pub(super) Weak<TransactionManager>);
 impl CallHandler for Server {
     fn handle(&self, request: Bytes, reply: CallReplier) {
         let Some(transactions) = self.0.upgrade() else { return reply.reply(Bytes::new()) };
-        kotoba_runtime::spawn(async move {
+        let router = Arc::clone(&transactions.router);
+        router.handle.spawn_until_stopped(Box::pin(async move {
             let within = transactions.router.deadline;
             let served = timeout(within, async {
                 // The caller has seen the feature level rise, and this node is about to.
@@ -48,7 +49,7 @@ impl CallHandler for Server {
                 code => Reply::Failed { code: code.to_string(), message: error.to_string() },
             });
             reply.reply(postcard::to_vec(&response).expect("plain data always encodes").into());
-        });
+        }));
     }
 }
 

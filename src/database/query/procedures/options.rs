@@ -180,7 +180,7 @@ impl<'a> Options<'a> {
     /// An option of which one value is implemented.
     pub(crate) fn fixed(&mut self, key: &str, only: Value) -> Result<(), Error> {
         self.get(key, &format!("only {}", show(&only)), |value| {
-            crate::is_equal(value, &only).filter(|is_equal| *is_equal)
+            crate::model::compare::equal(value, &only).filter(|is_equal| *is_equal)
         })?;
         self.set(key, only);
         Ok(())

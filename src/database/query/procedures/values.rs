@@ -51,9 +51,8 @@ pub(crate) fn as_float(value: &Value) -> Option<f64> {
 pub(crate) fn as_integer(value: &Value) -> Option<i64> {
     match value {
         Value::Integer(number) => Some(*number),
-        Value::Float(number) => {
-            Some(*number as i64).filter(|whole| crate::is_equal(&Value::Integer(*whole), value) == Some(true))
-        }
+        Value::Float(number) => Some(*number as i64)
+            .filter(|whole| crate::model::compare::equal(&Value::Integer(*whole), value) == Some(true)),
         _ => None,
     }
 }

@@ -55,6 +55,7 @@ pub(crate) async fn run(
             count = hooks.recv_many(&mut arrived, 4096) => if count == 0 { return; },
         }
         let Some(transactions) = transactions.upgrade() else { return };
+        let router = Arc::clone(&transactions.router);
         let (mut allocating, mut refreshing) = (Vec::new(), Vec::new());
         for (hook, reply) in arrived.drain(..) {
             let (group, bytes) = match hook {
@@ -69,9 +70,9 @@ pub(crate) async fn run(
                 }
                 TransactionHook::Finish(partition, holders) => {
                     let transactions = Arc::clone(&transactions);
-                    kotoba_runtime::spawn(async move {
+                    router.handle.spawn_until_stopped(Box::pin(async move {
                         reply_all([reply], &transactions.intents.finish_committed(partition, holders).await);
-                    });
+                    }));
                     continue;
                 }
             };
@@ -95,20 +96,20 @@ pub(crate) async fn run(
         {
             running += 1;
             let (transactions, ended) = (Arc::clone(&transactions), ended.clone());
-            kotoba_runtime::spawn(async move {
+            router.handle.spawn_until_stopped(Box::pin(async move {
                 transactions.run_batch(partition, &user, batch).await;
                 let _ = ended.send(());
-            });
+            }));
         }
         if !refreshing.is_empty() {
             let transactions = Arc::clone(&transactions);
-            kotoba_runtime::spawn(async move {
+            router.handle.spawn_until_stopped(Box::pin(async move {
                 transactions.timestamps.refresh_timestamp().await;
                 reply_all(refreshing, &Ok(()));
-            });
+            }));
         }
         if !allocating.is_empty() {
-            kotoba_runtime::spawn(async move {
+            router.handle.spawn_until_stopped(Box::pin(async move {
                 reply_all(
                     allocating,
                     &transactions
@@ -117,7 +118,7 @@ pub(crate) async fn run(
                         .await
                         .map(drop),
                 );
-            });
+            }));
         }
     }
 }

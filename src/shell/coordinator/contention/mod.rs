@@ -121,7 +121,7 @@ impl Transaction {
         let has_several_statements = !self.core.is_autocommit() && self.core.statements() > 1;
         let report = LockRequest::Report { footprint, elapsed: self.began.elapsed(), has_several_statements };
         let locks = Arc::clone(&self.manager.locks);
-        kotoba_runtime::spawn(async move { locks.send(report).await });
+        self.manager.router.handle.spawn_until_stopped(Box::pin(async move { _ = locks.send(report).await }));
     }
 
     /// The footprint to lock, if the transaction has no lock and has touched a hot key.

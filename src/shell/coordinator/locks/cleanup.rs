@@ -56,11 +56,12 @@ pub(crate) async fn run(resolver: Weak<IntentResolver>, database: Arc<DatabaseSt
             let is_expired = cleanup.first_seen.elapsed() >= resolver.lock_timeout(attempt);
             if is_expired && cleanup.task.as_ref().is_none_or(JoinHandle::is_finished) {
                 let (resolver, (partition, leftover)) = (Arc::clone(&resolver), key.clone());
-                cleanup.task = Some(kotoba_runtime::spawn(async move {
+                let router = Arc::clone(&resolver.router);
+                cleanup.task = Some(router.handle.spawn_until_stopped(Box::pin(async move {
                     // After a failure the next scan finds the leftover again.
                     let outcome = resolver.clean_up(partition, &leftover).await;
                     tracing::debug!(%partition, ?leftover, ?outcome, "cleanup of an abandoned transaction");
-                }));
+                })));
             }
             cleanups.insert(key, cleanup);
             database.touch();

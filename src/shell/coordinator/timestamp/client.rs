@@ -64,7 +64,8 @@ pub(crate) async fn provide(
 ) {
     while let Some((group, term)) = wanted.recv().await {
         let Some(timestamps) = timestamps.upgrade() else { return };
-        kotoba_runtime::spawn(async move {
+        let router = Arc::clone(&timestamps.router);
+        router.handle.spawn_until_stopped(Box::pin(async move {
             let until = Instant::now() + timestamps.router.deadline;
             let timestamp = Step::LeaderTimestamp
                 .run(
@@ -75,7 +76,7 @@ pub(crate) async fn provide(
                 .ok();
             // A stopping node needs no timestamp.
             let _ = timestamps.router.handle.send(Command::LeaderTimestamp { group, term, timestamp }).await;
-        });
+        }));
     }
 }
 

@@ -153,6 +153,6 @@ async fn a_wiped_node_waits_to_be_let_in_and_says_so() {
     // The peer has founded the cluster, but this test runs no cluster service to admit the node. So the node keeps retrying, and never
     // founds a cluster of its own.
     let mut wiped = start(&dir.path().join("b-wiped"), "b", listener().await, &addresses[..1], 8);
-    wiped.waits_because("does not let node b in").await;
+    wiped.waits_because("does not admit node b").await;
     assert!(!wiped.done.is_finished());
 }

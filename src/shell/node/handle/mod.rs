@@ -293,7 +293,7 @@ impl NodeHandle {
         }
     }
 
-    /// The task begins once the cluster is migrated. It is also cancelled when the node stops, which that of an idle database would not notice.
+    /// The task begins once the cluster is migrated. It is also cancelled when the node stops.
     pub fn spawn_for(&self, lifetime: Lifetime, task: BoxFuture<'static, ()>) {
         let handle = self.clone();
         kotoba_runtime::spawn(async move {
@@ -310,11 +310,23 @@ impl NodeHandle {
             tokio::select! {
                 biased;
                 () = running => {}
-                () = commands.closed(), if !layout.id.is_genesis() => {}
+                () = commands.closed() => {}
                 () = layout.until(|stage| stage == Stage::Deleted), if lifetime != Lifetime::Database => {}
                 () = database.until(|phase| phase == Phase::Purged), if lifetime == Lifetime::Database => {}
             }
         });
+    }
+
+    /// Runs a task until it ends or the node stops. Retries would otherwise keep the store open, and fail a restart in this process.
+    pub fn spawn_until_stopped(&self, task: BoxFuture<'static, ()>) -> tokio::task::JoinHandle<()> {
+        let commands = self.commands.clone();
+        kotoba_runtime::spawn(async move {
+            tokio::select! {
+                biased;
+                () = task => {}
+                () = commands.closed() => {}
+            }
+        })
     }
 
     /// Whether a replica's seal refuses a snapshot, or the latest state if there is none. A strong reader checks once the replica has
