@@ -394,7 +394,7 @@ fn the_store_opens_after_every_loss_of_power() {
     let (mut seed, mut sound) = (0, 0);
     while sound < wanted {
         seed += 1;
-        let losses = lose_power(seed, 4, seed % 2 == 1, open_tables);
+        let losses = lose_power(seed, 16, seed % 2 == 1, open_tables);
         let faults = losses.faults.into_inner().expect("nobody panics with it");
         assert!(faults.is_empty(), "seed {seed}: {faults:?}");
         sound += losses.sound.into_inner();
