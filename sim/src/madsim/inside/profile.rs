@@ -18,7 +18,6 @@ use super::{
     run::Nodes,
     stream::Stream,
     swarm::{self, Feature, Picker, Swarm},
-    upgrade,
 };
 use crate::{
     choice::Chooser,

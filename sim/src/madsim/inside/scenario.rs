@@ -387,7 +387,7 @@ impl Stage {
         cluster.leave_only(&core);
         cluster.reconnect();
         clients.saturate();
-        workload.into_iter().for_each(Workload::insist);
+        workload.into_iter().for_each(Workload::saturate);
         let commits = || workload.map_or(Ok(()), Workload::is_served);
         let end = TimeHandle::current().elapsed() + liveness::WAIT_TIMEOUT;
         while clients.liveness().first_idle(clients.groups()).is_some() || commits().is_err() {

@@ -65,7 +65,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     pub(super) fn on_transfer_ended(&mut self, group: GroupId, outcome: TransferOutcome) {
-        tracing::info!(%group, ?outcome, "leadership was to be handed over");
+        tracing::debug!(%group, ?outcome, "a leadership transfer ended");
         self.note_transfer(outcome);
         if let Some(reply) = self.transfers.in_progress.remove(&group) {
             let _ = reply.send(Ok(outcome));

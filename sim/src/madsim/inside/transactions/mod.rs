@@ -108,7 +108,7 @@ impl Workload {
             failpoints,
             tenants: None,
         };
-        let (profile, swarm, nodes) = (&run.profile, &run.profile.swarm, cluster.nodes());
+        let (swarm, nodes) = (&run.profile.swarm, cluster.nodes());
         let first = run.random.below(Topic::Asked, 0, nodes.len() as u64) as usize;
         for (at, number) in (FIRST_WORKER..FIRST_WORKER + swarm.workers).enumerate() {
             let mut addresses: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
