@@ -100,7 +100,7 @@ impl Profile {
             Rebalancing => &[Full, Points, Points, Points],
         };
         let stalls = if topology == Distributed { [0, 0, 200] } else { [0, 400, 800] };
-        Self {
+        let profile = Self {
             topology,
             mix: choices.one_of(topic, 20, mixes),
             stalls: choices.one_of(topic, 21, &stalls),
@@ -128,6 +128,47 @@ impl Profile {
             delays: choices.one_of(topic, 17, &[0, 40, 150]),
             duplicates: choices.one_of(topic, 18, &[0, 50, 300]),
             lost_responses: choices.one_of(topic, 19, &[0, 30, 120]),
+        };
+        match choices.below(topic, 65, 20) {
+            17 => profile.with_write_skew(),
+            18 => Self {
+                mix: Links,
+                singles: 350,
+                clients: 3,
+                stalls: 800,
+                upgrade: None,
+                ..profile.on_single_node()
+            },
+            19 => Self { mix: Points, upgrade: MIGRATION, stalls: 800, ..profile.on_single_node() },
+            _ => profile,
+        }
+    }
+
+    /// One-phase commits often meet the intents of two-phase ones, which then abort.
+    const fn with_write_skew(self) -> Self {
+        Self {
+            mix: Mix::WriteSkew,
+            topology: Topology::Distributed,
+            upgrade: None,
+            partitions: 2,
+            nodes: 4,
+            singles: 150,
+            overtaken_commits: 400,
+            coordinator_crashes: 80,
+            ..self
+        }
+    }
+
+    /// Many transactions read several partitions, write one, and find the logs unchanged.
+    const fn on_single_node(self) -> Self {
+        Self {
+            topology: Topology::SingleNode,
+            partitions: 3,
+            nodes: 6,
+            think_time: 3_000,
+            stalls: 400,
+            constraints: 0,
+            ..self
         }
     }
 }

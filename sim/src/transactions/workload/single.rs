@@ -17,7 +17,7 @@ use crate::{
         faults,
         history::{Action, Kind, OperationId, Single},
         node::{propose, single_read},
-        profile::Mix,
+        profile::{Mix, Topology},
     },
 };
 
@@ -75,6 +75,10 @@ pub(super) async fn execute(client: &Client, subject: Cid, action: Action) {
     client.record(id, |operation| operation.single = Some(single.clone()));
     if target.is_some() {
         faults::stall(sim).await;
+        // A single-node commit allocates no timestamp, so this write would not check its target again.
+        if client.mix() == Mix::Links && sim.with(|world| world.profile.topology == Topology::SingleNode) {
+            faults::hold_until_commit(sim, 600).await;
+        }
     }
     // The receiving node may know a higher timestamp than the client.
     let at_node = if client.chance(300) { sim.with(|world| world.oracle.highest) } else { Timestamp::ZERO };

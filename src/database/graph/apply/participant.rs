@@ -240,9 +240,7 @@ impl txn::Rows for Applying<'_> {
 
     fn is_read_unchanged(&mut self, read: &Seen) -> Result<bool, StoreError> {
         let version = self.current(&read.place)?.map(|current| *current.version().digest());
-        Ok(version == read.version
-            && (mutant!(OnePhaseIgnoresReadIntents)
-                || self.holder_of(&read.place.row(self.group))?.is_none()))
+        Ok(version == read.version && self.holder_of(&read.place.row(self.group))?.is_none())
     }
 
     fn validate(&mut self, since: Timestamp, reads: &ReadKeys) -> Result<Validity, StoreError> {

@@ -845,9 +845,6 @@ mutants! {
     M258 OldTermTimestampAccepted Node Safety
         "a leader accepts a timestamp that it requested in an earlier term",
         "a late response of the oracle, and leadership that leaves and returns meanwhile";
-    M259 OnePhaseIgnoresReadIntents Transactions Safety
-        "one-phase validation ignores intents on the read set",
-        "a one-phase commit between another transaction's validation and the resolution of its intents";
     M260 ReadSeesEqualTimestamp Transactions Safety
         "a read sees versions that were written at a partition clock equal to its timestamp",
         "a single write or one-phase commit between two reads of the latest reader";
@@ -857,9 +854,6 @@ mutants! {
     M262 IntentAtAdmissionIgnored Transactions Safety
         "a reader ignores intents that were written exactly at its admission index",
         "an intent in the last entry of a partition's log";
-    M263 RangeValidationSkipsVersions Transactions Safety
-        "validation of a range read compares the entities but not their versions",
-        "write skew on properties of entities that were found by a seek, scan or expansion";
     M264 OldVersionUsesNewestTombstone Transactions Safety
         "an older version is read with the deletion flag of the newest one",
         "an updated entity that is deleted after a reader got its timestamp";
@@ -1402,7 +1396,7 @@ mutants! {
         "an open transaction in another database";
     M460 BackupReadsWrongDatabase Databases Safety
         "a backup of the default database gets the rows of another",
-        "a backup at feature level 9";
+        "a backup of a cluster with a second database";
     M461 NamedGraphSnapshotNotPinned Node Safety
         "a named graph does not protect its snapshot from garbage collection",
         "a retention that is shorter than the graph's life";

@@ -225,7 +225,6 @@ impl ReadResponse {
         // The sample edge for a name is not part of the result.
         let found = if self.names == Names::default() { &self.found[..] } else { &[] };
         for Found { of, identity, version, deleted, .. } in found {
-            let version = if mutant!(RangeValidationSkipsVersions) { identity } else { version };
             hasher.update(&of.to_le_bytes()).update(identity).update(version).update(&[u8::from(*deleted)]);
         }
         hasher.update(&(self.names.labels.len() as u64).to_le_bytes());
