@@ -29,7 +29,7 @@ pub mod runtime {
 /// Observes the replicas of a simulated node.
 #[cfg(madsim)]
 pub mod watcher {
-    pub use kotoba_node::driver::watcher::{Moment, Watcher, install};
+    pub use kotoba_node::driver::watcher::{DriverEvent, Watcher, install};
 }
 /// Writes and restores the backups of a simulated cluster.
 #[cfg(madsim)]

@@ -18,7 +18,7 @@ pub(crate) const COMMIT: u8 = 0x12;
 const ENDLESS: &str = "UNWIND range(1, 9999) AS a UNWIND range(1, 9999) AS b UNWIND range(1, 9999) AS c";
 
 /// The response to a request, rows included, as searchable text.
-type Told = Result<String, String>;
+type Reply = Result<String, String>;
 
 /// A connection in Bolt 5.0.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Driver {
     }
 
     /// Runs a statement and takes two rows.
-    pub(crate) fn run(&mut self, statement: &str, options: &[(&str, Vec<u8>)]) -> Told {
+    pub(crate) fn run(&mut self, statement: &str, options: &[(&str, Vec<u8>)]) -> Reply {
         self.ask(0x10, &[text(statement), map(&[]), map(options)])?;
         self.ask(0x3F, &[map(&[("n", vec![2])])])
     }
@@ -69,7 +69,7 @@ impl Driver {
         assert_eq!(bytes, [0; 4]);
     }
 
-    pub(crate) fn ask(&mut self, tag: u8, fields: &[Vec<u8>]) -> Told {
+    pub(crate) fn ask(&mut self, tag: u8, fields: &[Vec<u8>]) -> Reply {
         self.send(tag, fields);
         self.answer()
     }
@@ -78,7 +78,7 @@ impl Driver {
         self.0.write_all(&message(tag, fields)).expect("it reads");
     }
 
-    pub(crate) fn answer(&mut self) -> Told {
+    pub(crate) fn answer(&mut self) -> Reply {
         let mut told = String::new();
         loop {
             let mut length = [0; 2];

@@ -10,7 +10,7 @@ use kotoba_db_cluster::{
 
 use super::{
     Verdict,
-    later_terms::{Owed, Told},
+    later_terms::{Owed, ReceivedTerm},
     pre_vote::{self, PreVote},
     stickiness, transfer,
 };
@@ -34,7 +34,7 @@ impl SentMessages {
 /// The state before a message is handled, for comparison afterwards.
 #[derive(Clone, Copy, Debug)]
 pub struct Hearing {
-    told: Option<Told>,
+    term: Option<ReceivedTerm>,
     owed: Option<Owed>,
     /// The term that the replica leads, if the message must not depose it.
     led: Option<Term>,
@@ -60,7 +60,7 @@ impl Hearing {
             _ => None,
         };
         Some(Self {
-            told: Told::by(message),
+            term: ReceivedTerm::of(message),
             owed: Owed::for_message(replica, message).filter(is_known),
             led: stickiness::led(replica, message),
             wish,
@@ -86,7 +86,7 @@ impl Hearing {
         pre_vote: Option<&PreVote>,
         said: &SentMessages,
     ) -> Verdict {
-        self.told.map_or(Ok(()), |told| told.check(group, replica))?;
+        self.term.map_or(Ok(()), |term| term.check(group, replica))?;
         let has_told = |other| said.0.contains(&(group, replica.id(), other));
         self.owed.map_or(Ok(()), |owed| owed.check(group, replica, has_told))?;
         self.led.map_or(Ok(()), |led| stickiness::asked(group, replica, led))?;

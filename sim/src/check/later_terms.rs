@@ -46,20 +46,20 @@ impl Owed {
 
 /// A message's term, kept until its receiver has handled it.
 #[derive(Clone, Copy, Debug)]
-pub struct Told {
+pub struct ReceivedTerm {
     to: ReplicaId,
     term: Term,
 }
 
-impl Told {
+impl ReceivedTerm {
     /// The term that a message obliges its receiver to adopt, if any.
-    pub fn by(message: &Message) -> Option<Self> {
+    pub fn of(message: &Message) -> Option<Self> {
         let Message { to, term, .. } = *message;
-        let teaches = match &message.body {
+        let is_binding = match &message.body {
             Body::RequestVote(ask) => ask.reason == CampaignReason::Transfer,
             _ => true,
         };
-        teaches.then_some(Self { to, term })
+        is_binding.then_some(Self { to, term })
     }
 
     /// Checks the receiver after it handled the message.

@@ -65,7 +65,7 @@ impl error::Error for Anomaly {}
 
 /// A client's operation that was answered.
 #[derive(Clone, Copy)]
-struct Told {
+struct Completed {
     serial: u64,
     index: Index,
     is_read: bool,
@@ -78,30 +78,30 @@ struct Told {
 /// # Errors
 /// The first pair of operations that breaks a guarantee.
 pub fn check<M: Model>(history: &History<M::Operation, M::Answer>) -> Result<(), Anomaly> {
-    let mut sessions = BTreeMap::<(u32, GroupId), Vec<Told>>::new();
+    let mut sessions = BTreeMap::<(u32, GroupId), Vec<Completed>>::new();
     for operation in &history.operations {
         if let End::Answered { at: ended, index, .. } = operation.end {
             let is_read = M::is_read(&operation.operation);
             let (serial, invoked) = (operation.serial, operation.invoked);
-            let told = Told { serial, index, is_read, invoked, ended };
-            sessions.entry((operation.client, operation.group)).or_default().push(told);
+            let completed = Completed { serial, index, is_read, invoked, ended };
+            sessions.entry((operation.client, operation.group)).or_default().push(completed);
         }
     }
-    sessions.into_iter().try_for_each(|((client, group), told)| {
-        check_session(told).map_err(|(guarantee, earlier, later)| {
-            let place = |told: Told| (told.serial, told.index);
+    sessions.into_iter().try_for_each(|((client, group), completed)| {
+        check_session(completed).map_err(|(guarantee, earlier, later)| {
+            let place = |completed: Completed| (completed.serial, completed.index);
             Anomaly { guarantee, client, group, earlier: place(earlier), later: place(later) }
         })
     })
 }
 
-fn check_session(told: Vec<Told>) -> Result<(), (Guarantee, Told, Told)> {
-    let (mut begun, mut ended) = (told.clone(), told);
-    begun.sort_by_key(|told| told.invoked);
-    ended.sort_by_key(|told| told.ended);
+fn check_session(completed: Vec<Completed>) -> Result<(), (Guarantee, Completed, Completed)> {
+    let (mut begun, mut ended) = (completed.clone(), completed);
+    begun.sort_by_key(|completed| completed.invoked);
+    ended.sort_by_key(|completed| completed.ended);
     let mut ended = ended.into_iter().peekable();
     // Those with the largest index that ended before the next one began.
-    let (mut write, mut read) = (None::<Told>, None::<Told>);
+    let (mut write, mut read) = (None::<Completed>, None::<Completed>);
     for later in begun {
         while let Some(earlier) = ended.next_if(|earlier| earlier.ended < later.invoked) {
             let latest = if earlier.is_read { &mut read } else { &mut write };
@@ -143,7 +143,7 @@ mod tests {
     const GET: RegisterOperation = RegisterOperation::Get { key: 1 };
 
     /// An operation of client 1 that ends just after `invoked`.
-    fn told(serial: u64, operation: RegisterOperation, invoked: TrueTime, index: u64) -> Registered {
+    fn completed(serial: u64, operation: RegisterOperation, invoked: TrueTime, index: u64) -> Registered {
         let answer = RegisterAnswer::Written { writes: 1 };
         let end = End::Answered { at: invoked + 1, answer, index: Index(index) };
         Operation { client: 1, serial, group: GroupId(1), operation, invoked, end }
@@ -155,7 +155,12 @@ mod tests {
 
     #[test]
     fn a_client_that_never_goes_back_breaks_nothing() {
-        let session = [told(1, PUT, 0, 5), told(2, GET, 10, 5), told(3, GET, 20, 7), told(4, PUT, 30, 8)];
+        let session = [
+            completed(1, PUT, 0, 5),
+            completed(2, GET, 10, 5),
+            completed(3, GET, 20, 7),
+            completed(4, PUT, 30, 8),
+        ];
         assert_eq!(judge(&session), Ok(()));
         assert_eq!(judge(&[]), Ok(()));
     }
@@ -171,8 +176,8 @@ mod tests {
         ];
         for (guarantee, [(first, earlier), (second, later)]) in table {
             // What lies between changes nothing.
-            let between = told(2, GET, 10, 3);
-            let session = [told(1, first, 0, earlier), told(3, second, 20, later)];
+            let between = completed(2, GET, 10, 3);
+            let session = [completed(1, first, 0, earlier), completed(3, second, 20, later)];
             let anomaly = judge(&session).expect_err("the guarantee is broken");
             assert_eq!(anomaly.guarantee, guarantee);
             assert_eq!((anomaly.earlier, anomaly.later), ((1, Index(earlier)), (3, Index(later))));
@@ -183,7 +188,7 @@ mod tests {
 
     #[test]
     fn operations_beside_each_other_owe_each_other_nothing() {
-        let mut session = [told(1, PUT, 0, 5), told(2, GET, 1, 4)];
+        let mut session = [completed(1, PUT, 0, 5), completed(2, GET, 1, 4)];
         assert_eq!(judge(&session), Ok(()), "the read began when the write ended");
         session[1].invoked = 2;
         assert!(judge(&session).is_err());
@@ -191,7 +196,7 @@ mod tests {
 
     #[test]
     fn other_clients_groups_and_unknown_outcomes_do_not_count() {
-        let session = [told(1, PUT, 0, 5), told(2, GET, 10, 4)];
+        let session = [completed(1, PUT, 0, 5), completed(2, GET, 10, 4)];
         let change = |change: &dyn Fn(&mut Registered)| {
             let mut session = session.clone();
             change(&mut session[1]);

@@ -22,6 +22,6 @@ pub fn asked(group: GroupId, replica: &Replica, led: Term) -> Verdict {
     if (report.role, report.term) == (RoleKind::Leader, led) {
         return Ok(());
     }
-    let message = format!("{group}: {} led {led} and steps down for one who asks for votes", replica.id());
+    let message = format!("{group}: {} led {led} and steps down for a candidate", replica.id());
     Err(Violation::new(Check::Stickiness, message))
 }

@@ -14,7 +14,7 @@ use super::{
     whole,
 };
 use crate::madsim::{
-    launch::{Build, Told},
+    launch::{Build, LoggedRun},
     scenarios::{FAULT_SECONDS, Scenario},
 };
 
@@ -58,9 +58,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
             let (sender, engine, next) = (sender.clone(), &engine, &next);
             scope.spawn(move || {
                 while let Some((scenario, seed)) = next() {
-                    let told =
+                    let logged =
                         engine.clone().in_scenario(scenario, arguments.fault_seconds).tell(seed, None, None);
-                    if sender.send((scenario, told)).is_err() {
+                    if sender.send((scenario, logged)).is_err() {
                         return;
                     }
                 }
@@ -72,10 +72,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
             "scenario", "seed"
         ))?;
         let mut count = 0;
-        for (scenario, told) in results {
-            let told = told.map_err(CommandError::new)?;
-            failures.extend(arguments.failure(scenario, &told));
-            arguments.print(scenario, &told)?;
+        for (scenario, logged) in results {
+            let logged = logged.map_err(CommandError::new)?;
+            failures.extend(arguments.failure(scenario, &logged));
+            arguments.print(scenario, &logged)?;
             count += 1;
         }
         output::data(format!("{count} runs, {} failed", failures.len()))
@@ -96,7 +96,11 @@ fn select(filters: &[String]) -> Result<Vec<Scenario>, CommandError> {
 }
 
 impl Arguments {
-    fn print(&self, scenario: Scenario, Told { outcome, lines }: &Told) -> Result<(), CommandError> {
+    fn print(
+        &self,
+        scenario: Scenario,
+        LoggedRun { outcome, lines }: &LoggedRun,
+    ) -> Result<(), CommandError> {
         if self.events {
             lines.iter().for_each(|line| output::message(line));
         }
@@ -105,10 +109,10 @@ impl Arguments {
         output::data(format!("{scenario:<34} {:>10} {result} {figures}", outcome.seed))
     }
 
-    fn failure(&self, scenario: Scenario, told: &Told) -> Option<Failure> {
-        let (program, seed, seconds) = (program::called(), told.outcome.seed, self.fault_seconds);
+    fn failure(&self, scenario: Scenario, logged: &LoggedRun) -> Option<Failure> {
+        let (program, seed, seconds) = (program::called(), logged.outcome.seed, self.fault_seconds);
         Some(Failure {
-            reason: format!("{scenario}, seed {seed}, failed: {}", whole::violation(told)?),
+            reason: format!("{scenario}, seed {seed}, failed: {}", whole::violation(logged)?),
             replay: format!(
                 "{program} availability {scenario} --seeds {seed} --fault-seconds {seconds} --events"
             ),

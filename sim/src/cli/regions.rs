@@ -8,7 +8,7 @@ use super::{
     subject::Subject,
     whole,
 };
-use crate::madsim::launch::{Build, Told};
+use crate::madsim::launch::{Build, LoggedRun};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
@@ -22,21 +22,21 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     let build = if arguments.debug { Build::Debug } else { Build::Release };
-    let (told, failure) = measure(arguments.seed, build)?;
-    let printed = output::lines(told.lines.iter().filter_map(|line| Some(line.split_once("figure: ")?.1)));
-    whole::conclude(&told);
+    let (logged, failure) = measure(arguments.seed, build)?;
+    let printed = output::lines(logged.lines.iter().filter_map(|line| Some(line.split_once("figure: ")?.1)));
+    whole::conclude(&logged);
     failure::check(failure).and(printed)
 }
 
 /// Runs the three-region scenario.
-pub(super) fn measure(seed: u64, build: Build) -> Result<(Told, Option<Failure>), CommandError> {
+pub(super) fn measure(seed: u64, build: Build) -> Result<(LoggedRun, Option<Failure>), CommandError> {
     let engine = whole::engine(&Subject::default(), build)?.in_regions();
     let _progress = Progress::start("runs", Some(1));
-    let told = engine.tell(seed, None, None).map_err(CommandError::new)?;
+    let logged = engine.tell(seed, None, None).map_err(CommandError::new)?;
     let debug = if build == Build::Debug { " --debug" } else { "" };
-    let failure = whole::violation(&told).map(|violation| Failure {
+    let failure = whole::violation(&logged).map(|violation| Failure {
         reason: format!("regions failed: {violation}"),
         replay: format!("{} regions {seed}{debug}", program::called()),
     });
-    Ok((told, failure))
+    Ok((logged, failure))
 }

@@ -21,10 +21,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     let engine = whole::engine(&Subject::default(), Build::Release)?;
     for &nodes in &arguments.nodes {
         let progress = Progress::start("runs", Some(1));
-        let told = engine.clone().scaled_to(nodes).tell(0, None, None).map_err(CommandError::new)?;
+        let logged = engine.clone().scaled_to(nodes).tell(0, None, None).map_err(CommandError::new)?;
         drop(progress);
-        output::lines(told.lines.iter().filter_map(|line| Some(line.split_once("figure: ")?.1)))?;
-        failure::check(whole::violation(&told).map(|violation| Failure {
+        output::lines(logged.lines.iter().filter_map(|line| Some(line.split_once("figure: ")?.1)))?;
+        failure::check(whole::violation(&logged).map(|violation| Failure {
             reason: format!("scaling failed: {violation}"),
             replay: format!("{} scaling {nodes}", program::called()),
         }))?;

@@ -6,7 +6,7 @@ use super::{CommandError, failure, named::Run, output, subject::Subject};
 use crate::{
     choice::Schedule,
     madsim::{
-        launch::{Build, Engine, Settings, Told},
+        launch::{Build, Engine, LoggedRun, Settings},
         shrink::{self, Attempt},
     },
 };
@@ -29,18 +29,18 @@ pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandE
 pub(super) fn replay(run: &Run, history: Option<&Path>) -> Result<(), CommandError> {
     let (seed, schedule) = run.seed_and_schedule()?;
     let engine = engine(&run.subject, Build::Release)?;
-    let told = engine.tell(seed, schedule, history).map_err(CommandError::new)?;
-    let printed = output::lines(&told.lines);
-    conclude(&told);
-    failure::check(violation(&told).map(|violation| run.failure(violation))).and(printed)
+    let logged = engine.tell(seed, schedule, history).map_err(CommandError::new)?;
+    let printed = output::lines(&logged.lines);
+    conclude(&logged);
+    failure::check(violation(&logged).map(|violation| run.failure(violation))).and(printed)
 }
 
 /// The check that failed, with its message.
-pub(super) fn violation(told: &Told) -> Option<String> {
-    told.outcome.failure.as_ref().map(|failure| format!("{}: {}", failure.check, failure.message))
+pub(super) fn violation(logged: &LoggedRun) -> Option<String> {
+    logged.outcome.failure.as_ref().map(|failure| format!("{}: {}", failure.check, failure.message))
 }
 
-pub(super) fn conclude(Told { outcome, .. }: &Told) {
+pub(super) fn conclude(LoggedRun { outcome, .. }: &LoggedRun) {
     let (events, seconds, trace) = (outcome.events, outcome.simulated_seconds, &outcome.trace);
     output::message(&format!("{events} events, {seconds:.1} s, hash {trace}"));
 }
@@ -61,10 +61,10 @@ pub(super) fn shrink(run: &Run, runs: Option<u64>) -> Result<(u64, Schedule), Co
         })
     })?;
     // Replay the shrunk run to show its events.
-    let told = tell(Some(&small))?;
-    told.lines.iter().for_each(|line| output::message(line));
-    conclude(&told);
-    let Some(violation) = violation(&told) else {
+    let logged = tell(Some(&small))?;
+    logged.lines.iter().for_each(|line| output::message(line));
+    conclude(&logged);
+    let Some(violation) = violation(&logged) else {
         return Err(CommandError::new("the smallest run does not fail when it is run again"));
     };
     output::message(&format!("failed: {violation}"));

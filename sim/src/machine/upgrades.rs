@@ -81,13 +81,13 @@ pub struct UpgradeOperation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Event {
     /// A client reads the level.
-    Ask,
+    ReadLevel,
     /// A node is started with a program.
     Start { node: u64, is_new: bool },
     /// A node that runs this program marks its directory.
     Mark { node: u64 },
     /// The leader checks which members are ready.
-    Look,
+    CheckMembers,
     /// The leader raises the level, if all were ready at that check.
     Raise,
     /// A node joins, or rejoins without its disk.
@@ -142,7 +142,7 @@ impl Cluster {
 
     fn happen(&mut self, event: &Event) -> bool {
         match *event {
-            Event::Ask => false,
+            Event::ReadLevel => false,
             Event::Start { node, is_new } => {
                 let directory = self.directories.get_mut(&self.member(node).0).expect("it is a member");
                 let opens = is_new || !directory.is_marked;
@@ -154,7 +154,7 @@ impl Cluster {
                 directory.is_marked |= directory.is_new;
                 directory.is_marked
             }
-            Event::Look => {
+            Event::CheckMembers => {
                 let group = self.group();
                 let followers: Vec<u64> = group.state().followers().map(|peer| peer.0).collect();
                 let all = followers.iter().all(|peer| self.directories[peer].is_marked);
@@ -240,11 +240,11 @@ impl Machine for Upgrades {
         let mut below = |bound| choices.below(Topic::Client, client, bound);
         let cluster = below(CLUSTERS);
         let event = match below(16) {
-            0..3 => Event::Ask,
+            0..3 => Event::ReadLevel,
             // Sooner or later all run the new one.
             3..7 => Event::Start { node: below(NODES), is_new: below(8) > 0 },
             7..11 => Event::Mark { node: below(NODES) },
-            11 | 12 => Event::Look,
+            11 | 12 => Event::CheckMembers,
             13 => Event::Raise,
             14 => Event::Join { node: below(NODES), is_new: below(2) > 0, serial },
             _ => Event::Settle,
@@ -253,7 +253,7 @@ impl Machine for Upgrades {
     }
 
     fn is_read(operation: &UpgradeOperation) -> bool {
-        operation.event == Event::Ask
+        operation.event == Event::ReadLevel
     }
 
     fn apply(&mut self, operation: &UpgradeOperation) -> UpgradeAnswer {
@@ -285,7 +285,7 @@ mod tests {
     /// Applies events to one cluster.
     fn after(events: &[Event]) -> (Upgrades, UpgradeAnswer) {
         let mut machine = Upgrades::default();
-        let mut answer = machine.read(&UpgradeOperation { cluster: 0, event: Event::Ask });
+        let mut answer = machine.read(&UpgradeOperation { cluster: 0, event: Event::ReadLevel });
         for event in events {
             answer = machine.apply(&UpgradeOperation { cluster: 0, event: event.clone() });
             assert_eq!(machine.invariant(), Ok(()), "after {event:?}");
@@ -296,7 +296,7 @@ mod tests {
     fn ready() -> Vec<Event> {
         let nodes = 0..u64::from(FIRST_NODES);
         let ready = nodes.flat_map(|node| [Event::Start { node, is_new: true }, Event::Mark { node }]);
-        ready.chain([Event::Look]).collect()
+        ready.chain([Event::CheckMembers]).collect()
     }
 
     #[test]

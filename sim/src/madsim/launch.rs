@@ -139,12 +139,12 @@ enum Priority {
 }
 
 /// Builds the default engine at a low priority. [`Engine::build`] waits for this, and repeats a failed build to report it.
-pub(crate) fn build_in_background(talk: fn(&str)) {
-    _ = program(&Settings::default(), Priority::Background, talk);
+pub(crate) fn build_in_background(progress: fn(&str)) {
+    _ = program(&Settings::default(), Priority::Background, progress);
 }
 
 /// The engine's program. Cargo is called once for each kind of build.
-fn program(settings: &Settings, priority: Priority, talk: fn(&str)) -> Result<PathBuf, LaunchError> {
+fn program(settings: &Settings, priority: Priority, progress: fn(&str)) -> Result<PathBuf, LaunchError> {
     static BUILT: Mutex<Vec<((bool, Build), PathBuf)>> = Mutex::new(Vec::new());
     if settings.build == Build::Release
         && let Some(prebuilt) = env::var_os(ENGINE_VARIABLE).filter(|path| !path.is_empty())
@@ -158,7 +158,7 @@ fn program(settings: &Settings, priority: Priority, talk: fn(&str)) -> Result<Pa
     if let Some((_, program)) = built.iter().find(|(known, _)| *known == kind) {
         return Ok(program.clone());
     }
-    let program = build(with_mutants, settings.build, priority, talk)?;
+    let program = build(with_mutants, settings.build, priority, progress)?;
     built.push((kind, program.clone()));
     Ok(program)
 }
@@ -181,7 +181,7 @@ fn build(
     with_mutants: bool,
     build: Build,
     priority: Priority,
-    talk: fn(&str),
+    progress: fn(&str),
 ) -> Result<PathBuf, LaunchError> {
     let workspace = workspace();
     let (name, flags) = match with_mutants {
@@ -195,7 +195,7 @@ fn build(
     };
     let program = target.join(directory).join(PROGRAM);
     let first = if program.exists() { "" } else { " (the first time this takes some minutes)" };
-    talk(&format!("building {PROGRAM} with {flags:?} in target/{name}/{directory}{first}"));
+    progress(&format!("building {PROGRAM} with {flags:?} in target/{name}/{directory}{first}"));
     let path = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut cargo = Command::new(&path);
     if priority == Priority::Background {
@@ -219,19 +219,19 @@ fn build(
         }
     }
     let has_progress_bar = priority == Priority::Normal && io::stderr().is_terminal();
-    let built = if has_progress_bar { cargo.status() } else { with_heartbeat(talk, || cargo.status()) };
+    let built = if has_progress_bar { cargo.status() } else { with_heartbeat(progress, || cargo.status()) };
     if built.map_err(LaunchError::NoCargo)?.success() { Ok(program) } else { Err(LaunchError::Unbuilt) }
 }
 
 /// Reports the elapsed time while `build` runs. Without its progress bar, cargo is silent for the minutes that a large crate takes.
-fn with_heartbeat<T>(talk: fn(&str), build: impl FnOnce() -> T) -> T {
+fn with_heartbeat<T>(progress: fn(&str), build: impl FnOnce() -> T) -> T {
     thread::scope(|scope| {
         let (_building, done) = mpsc::channel::<()>();
         scope.spawn(move || {
             let mut elapsed = Duration::ZERO;
             while done.recv_timeout(HEARTBEAT) == Err(mpsc::RecvTimeoutError::Timeout) {
                 elapsed += HEARTBEAT;
-                talk(&format!("  {} s: still building {PROGRAM}", elapsed.as_secs()));
+                progress(&format!("  {} s: still building {PROGRAM}", elapsed.as_secs()));
             }
         });
         build()
@@ -248,7 +248,7 @@ pub struct Engine {
 
 /// A run, with the log lines of its process.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct LoggedRun {
     /// Its outcome and choices.
     pub outcome: Outcome,
     /// Faults and violations.
@@ -256,12 +256,12 @@ pub struct Told {
 }
 
 impl Engine {
-    /// Builds the engine with cargo, unless `KOTOBA_SIM_ENGINE` names one. `talk` receives progress messages.
+    /// Builds the engine with cargo, unless `KOTOBA_SIM_ENGINE` names one. `progress` receives progress messages.
     ///
     /// # Errors
     /// If it cannot be built.
-    pub fn build(settings: &Settings, talk: fn(&str)) -> Result<Self, LaunchError> {
-        let program = program(settings, Priority::Normal, talk)?;
+    pub fn build(settings: &Settings, progress: fn(&str)) -> Result<Self, LaunchError> {
+        let program = program(settings, Priority::Normal, progress)?;
         let cpu_seconds_max = cpu_seconds_max(settings.build)
             .map_err(|error| LaunchError::Unstarted { program: program.clone(), error })?;
         let mut options = Vec::new();
@@ -353,10 +353,10 @@ impl Engine {
     ) -> Result<(), LaunchError> {
         let next = AtomicU64::new(seeds.start);
         let unstarted = Mutex::new(None);
-        let (told, outcomes) = mpsc::channel();
+        let (logged, outcomes) = mpsc::channel();
         thread::scope(|scope| {
             for _ in 0..jobs.max(1) {
-                let (told, next, unstarted) = (told.clone(), &next, &unstarted);
+                let (logged, next, unstarted) = (logged.clone(), &next, &unstarted);
                 scope.spawn(move || {
                     loop {
                         let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -365,7 +365,7 @@ impl Engine {
                         }
                         match self.run(seed) {
                             // The receiver is only gone if another process could not be started.
-                            Ok(outcome) => drop(told.send(outcome)),
+                            Ok(outcome) => drop(logged.send(outcome)),
                             Err(error) => {
                                 let mut first = unstarted.lock().unwrap_or_else(PoisonError::into_inner);
                                 first.get_or_insert(error);
@@ -375,7 +375,7 @@ impl Engine {
                     }
                 });
             }
-            drop(told);
+            drop(logged);
             outcomes.into_iter().for_each(&mut finished);
         });
         match unstarted.into_inner().unwrap_or_else(PoisonError::into_inner) {
@@ -393,7 +393,7 @@ impl Engine {
         seed: u64,
         schedule: Option<&Schedule>,
         history: Option<&Path>,
-    ) -> Result<Told, LaunchError> {
+    ) -> Result<LoggedRun, LaunchError> {
         let mut command = self.command(seed);
         // Callers need the simulator's own events, whatever else the user asks for.
         let filter = format!("kotoba_sim=info,{}", env::var("KOTOBA_LOG").unwrap_or_default());
@@ -409,7 +409,7 @@ impl Engine {
         seed: u64,
         schedule: Option<&Schedule>,
         mut command: Command,
-    ) -> Result<Told, LaunchError> {
+    ) -> Result<LoggedRun, LaunchError> {
         #[allow(
             clippy::disallowed_methods,
             reason = "real time bounds the CPU time of a process that crashes"
@@ -421,7 +421,7 @@ impl Engine {
         if let Some(Ok(outcome)) = last.map(serde_json::from_slice) {
             last.into_iter().flat_map(serde_json::from_slice).for_each(|sides: Sides| sides.merge());
             last.into_iter().flat_map(serde_json::from_slice).for_each(feedback::merge);
-            return Ok(Told { outcome, lines });
+            return Ok(LoggedRun { outcome, lines });
         }
         let quoted = lines[lines.len().saturating_sub(LINES_QUOTED)..].join("\n");
         // The engine refused its options, or the shell could not execute it: no seed ran, so none failed.
@@ -437,7 +437,10 @@ impl Engine {
             Failure::assertion(format!("the process ended with {} and no outcome: {quoted}", output.status))
         };
         let cpu_seconds = began.elapsed().min(Duration::from_secs(limit)).as_secs_f64();
-        Ok(Told { outcome: Outcome { failure: Some(failure), cpu_seconds, ..Outcome::blank(seed) }, lines })
+        Ok(LoggedRun {
+            outcome: Outcome { failure: Some(failure), cpu_seconds, ..Outcome::blank(seed) },
+            lines,
+        })
     }
 
     fn command(&self, seed: u64) -> Command {

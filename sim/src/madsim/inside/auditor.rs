@@ -20,7 +20,7 @@ use kotoba_db_cluster::{
         ReadId, ReplicaId, RoleKind, RoleReport, Status, Term, TransferOutcome, WriteToken,
     },
     storage::wal::{GroupWrite, LogIndex, Recovery, WriteError},
-    watcher::Moment,
+    watcher::DriverEvent,
 };
 use madsim::task::NodeId;
 
@@ -125,10 +125,10 @@ impl Auditor {
     }
 
     /// Handles an event from a node's driver loop.
-    pub(super) fn watch(&self, machine: NodeId, moment: &Moment<'_>) {
-        let mut overseen = self.lock();
-        if overseen.ignored != Some(machine) {
-            overseen.watch(machine, moment);
+    pub(super) fn watch(&self, machine: NodeId, event: &DriverEvent<'_>) {
+        let mut state = self.lock();
+        if state.ignored != Some(machine) {
+            state.watch(machine, event);
         }
     }
 
@@ -139,8 +139,8 @@ impl Auditor {
 
     /// A machine's data directory is lost.
     pub(super) fn wiped(&self, machine: NodeId) {
-        let mut overseen = self.lock();
-        let AuditState { machines, places, lost, .. } = &mut *overseen;
+        let mut state = self.lock();
+        let AuditState { machines, places, lost, .. } = &mut *state;
         let watched = machines.entry(machine).or_default();
         let kept = watched.kept.take().unwrap_or_default();
         places.retain(|&replica, &mut at| {
@@ -166,55 +166,55 @@ impl Auditor {
 
     /// Whether a machine's disk was damaged, and its node cannot go on by itself.
     pub(super) fn is_harmed(&self, machine: NodeId) -> bool {
-        let mut overseen = self.lock();
-        let watched = overseen.of(machine);
+        let mut state = self.lock();
+        let watched = state.of(machine);
         watched.damaged && watched.harmed
     }
 
     /// Each group, and the machine that leads it.
     pub(super) fn leaders(&self) -> Vec<(GroupId, Option<NodeId>)> {
-        let overseen = self.lock();
-        let leader = |group| overseen.leaders.get(group).map(|(_, machine)| *machine);
-        overseen.in_force.keys().map(|group| (*group, leader(group))).collect()
+        let state = self.lock();
+        let leader = |group| state.leaders.get(group).map(|(_, machine)| *machine);
+        state.in_force.keys().map(|group| (*group, leader(group))).collect()
     }
 
     /// Whether these machines hold a quorum of every group, in every configuration that may be in effect.
     pub(super) fn have_quorum(&self, core: &[NodeId]) -> bool {
-        let overseen = self.lock();
-        overseen.unpurged().all(|(&group, members)| {
+        let state = self.lock();
+        state.unpurged().all(|(&group, members)| {
             members.have_quorum(|voter| {
-                overseen.places.get(&(group, voter)).is_some_and(|machine| core.contains(machine))
+                state.places.get(&(group, voter)).is_some_and(|machine| core.contains(machine))
             })
         })
     }
 
     /// Whether every group can recover from the loss of a machine's disk.
     pub(super) fn gets_by_without(&self, machine: NodeId) -> bool {
-        let overseen = self.lock();
-        overseen.unpurged().all(|(&group, members)| {
+        let state = self.lock();
+        state.unpurged().all(|(&group, members)| {
             let own = (group, ReplicaId(0))..=(group, ReplicaId(u64::MAX));
             // Replicas with wiped directories leave, and all others stay.
-            let wanted: Vec<_> = overseen.places.range(own).map(|((_, replica), _)| *replica).collect();
+            let wanted: Vec<_> = state.places.range(own).map(|((_, replica), _)| *replica).collect();
             members.get_by(&wanted, |replica| {
-                let place = overseen.places.get(&(group, replica));
-                place.is_some_and(|place| *place != machine && !overseen.machines[place].damaged)
+                let place = state.places.get(&(group, replica));
+                place.is_some_and(|place| *place != machine && !state.machines[place].damaged)
             })
         })
     }
 
     /// Whether any disk loss is still unrepaired.
     pub(super) fn misses_something(&self) -> bool {
-        let overseen = self.lock();
-        overseen.machines.values().any(|watched| watched.damaged)
-            || overseen.unpurged().any(|(&group, members)| {
-                members.any_voter(|voter| !overseen.places.contains_key(&(group, *voter)))
+        let state = self.lock();
+        state.machines.values().any(|watched| watched.damaged)
+            || state.unpurged().any(|(&group, members)| {
+                members.any_voter(|voter| !state.places.contains_key(&(group, *voter)))
             })
     }
 
     /// Describes each replica of a group in a line, as of its last step.
     pub(super) fn describe(&self, group: GroupId) -> String {
-        let overseen = self.lock();
-        let known = overseen.machines.iter().filter_map(|(&machine, watched)| {
+        let state = self.lock();
+        let known = state.machines.iter().filter_map(|(&machine, watched)| {
             let status = watched.groups.get(&group)?.status.as_ref()?;
             Some(format!("\n  n{} {}", host(machine), status))
         });
@@ -273,26 +273,26 @@ impl Watched {
 }
 
 impl AuditState {
-    fn watch(&mut self, machine: NodeId, moment: &Moment<'_>) {
-        match *moment {
-            Moment::Recovered(recovery) => self.recovered(machine, recovery),
-            Moment::Forgets { tag, writes } => {
+    fn watch(&mut self, machine: NodeId, event: &DriverEvent<'_>) {
+        match *event {
+            DriverEvent::Recovered(recovery) => self.recovered(machine, recovery),
+            DriverEvent::RemovingLogs { tag, writes } => {
                 self.of(machine).in_doubt.insert(tag, writes.to_vec());
             }
-            Moment::Set(node) => self.set(machine, node),
-            Moment::Given { now, input, node } => self.given(machine, (now, input), node),
-            Moment::Wants { output, node, log } => {
+            DriverEvent::StateChanged(node) => self.on_state_changed(machine, node),
+            DriverEvent::Input { now, input, node } => self.on_input(machine, (now, input), node),
+            DriverEvent::Output { output, node, log } => {
                 self.of(machine).tape.wants(output);
-                self.wants(machine, output, node, log);
+                self.on_output(machine, output, node, log);
             }
-            Moment::Done(node) => self.done(machine, node),
-            Moment::Wrote { write, log } => self.wrote(machine, write, log),
-            Moment::Submitted(tag) => {
+            DriverEvent::InputHandled(node) => self.on_input_handled(machine, node),
+            DriverEvent::WriteQueued { write, log } => self.on_write_queued(machine, write, log),
+            DriverEvent::Submitted(tag) => {
                 let watched = self.of(machine);
                 let writes = std::mem::take(&mut watched.waiting);
                 watched.in_doubt.insert(tag, writes);
             }
-            Moment::Completed { tags, result } => {
+            DriverEvent::Completed { tags, result } => {
                 let watched = self.of(machine);
                 for tag in tags {
                     match result {
@@ -312,7 +312,7 @@ impl AuditState {
                 }
                 self.audit_flush(machine);
             }
-            Moment::Applied { group, index, digest } => self.applied(machine, group, index, digest),
+            DriverEvent::Applied { group, index, digest } => self.applied(machine, group, index, digest),
         }
     }
 
@@ -367,7 +367,7 @@ impl AuditState {
         self.judge(verdict);
     }
 
-    fn set(&mut self, machine: NodeId, node: &Node) {
+    fn on_state_changed(&mut self, machine: NodeId, node: &Node) {
         self.audit_restart(machine);
         self.audit_starts(machine, node);
         for (group, replica) in node.groups() {
@@ -398,7 +398,7 @@ impl AuditState {
         });
     }
 
-    fn given(&mut self, machine: NodeId, (now, input): (Now, &NodeInput), node: &Node) {
+    fn on_input(&mut self, machine: NodeId, (now, input): (Now, &NodeInput), node: &Node) {
         if let NodeInput::Group { group, input: Input::Compact { index, .. } } = input
             && node.replica(*group).is_some()
         {
@@ -428,7 +428,7 @@ impl AuditState {
         }
     }
 
-    fn done(&mut self, machine: NodeId, node: &Node) {
+    fn on_input_handled(&mut self, machine: NodeId, node: &Node) {
         let watched = self.machines.entry(machine).or_default();
         watched.tape.done(node);
         let mut verdict = Ok(());
@@ -445,7 +445,7 @@ impl AuditState {
         self.judge(verdict);
     }
 
-    fn wants(&mut self, machine: NodeId, output: &NodeOutput, node: &Node, log: &LogIndex) {
+    fn on_output(&mut self, machine: NodeId, output: &NodeOutput, node: &Node, log: &LogIndex) {
         match output {
             NodeOutput::Group { group, output } => self.wants_for(machine, *group, output, node, log),
             NodeOutput::Send { message: GroupMessage { group, message }, .. } => {
@@ -628,7 +628,7 @@ impl AuditState {
         }
     }
 
-    fn wrote(&mut self, machine: NodeId, write: &GroupWrite, log: &LogIndex) {
+    fn on_write_queued(&mut self, machine: NodeId, write: &GroupWrite, log: &LogIndex) {
         self.audit_write(machine, write);
         if let Some(members) = self.in_force.get_mut(&write.group) {
             members.wrote(&write.entries);

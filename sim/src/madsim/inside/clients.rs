@@ -27,7 +27,7 @@ use super::{
     load::Load,
     profile::Profile,
     random::SharedChooser,
-    registers::{FIRST, RegisterOperation, Told},
+    registers::{FIRST, RegisterOperation, RegisterResponse},
 };
 use crate::{
     check::{Verdict, Violation, liveness::Liveness, real_time::RealTime},
@@ -55,9 +55,9 @@ pub(super) struct Register {
 #[derive(Debug, Default)]
 pub(super) struct ClientHistory {
     /// Writes, and reads that must be linearizable.
-    pub(super) history: History<RegisterOperation, Told>,
+    pub(super) history: History<RegisterOperation, RegisterResponse>,
     /// Those, plus reads at session consistency.
-    pub(super) sessions: History<RegisterOperation, Told>,
+    pub(super) sessions: History<RegisterOperation, RegisterResponse>,
     /// Values whose writes definitely failed, by register.
     pub(super) refused: BTreeMap<u64, Vec<String>>,
     /// The outcome of each node creation, by key.
@@ -305,7 +305,7 @@ impl One {
         let outcome = client.execute(update(&cid, &value), Some(partition)).await;
         let ask = RegisterOperation::Write { register: at as u64, value };
         match (fate_of(&outcome), outcome) {
-            (Fate::Done, Ok(receipt)) => self.answered(begun, ask, Told::Written, receipt.index),
+            (Fate::Done, Ok(receipt)) => self.answered(begun, ask, RegisterResponse::Written, receipt.index),
             (Fate::Refused, _) => self.refused(ask),
             (Fate::Done | Fate::Queued | Fate::Unknown, _) => self.unanswered(begun, ask),
         }
@@ -328,9 +328,9 @@ impl One {
             Ok((found, index)) => {
                 let value = found.map_or_else(|| "nothing".into(), |entity| value_of(&entity.properties));
                 if consistency == v1::Consistency::Strong {
-                    self.answered(begun, ask, Told::Found(value), index);
+                    self.answered(begun, ask, RegisterResponse::Found(value), index);
                 } else {
-                    self.answered_in_session(begun, ask, Told::Found(value), index);
+                    self.answered_in_session(begun, ask, RegisterResponse::Found(value), index);
                 }
             }
             Err(_) => lock(&self.book).unanswered += 1,
@@ -356,8 +356,8 @@ impl One {
         &self,
         begun: Begun,
         ask: RegisterOperation,
-        end: End<Told>,
-    ) -> Operation<RegisterOperation, Told> {
+        end: End<RegisterResponse>,
+    ) -> Operation<RegisterOperation, RegisterResponse> {
         Operation {
             client: self.number.into(),
             serial: self.serial,
@@ -368,7 +368,7 @@ impl One {
         }
     }
 
-    fn answered(&mut self, begun: Begun, ask: RegisterOperation, answer: Told, index: u64) {
+    fn answered(&mut self, begun: Begun, ask: RegisterOperation, answer: RegisterResponse, index: u64) {
         self.seen.insert(begun.partition, index);
         let (group, index) = (begun.partition.group(), Index(index));
         let mut book = lock(&self.book);
@@ -387,7 +387,13 @@ impl One {
         book.answered += 1;
     }
 
-    fn answered_in_session(&mut self, begun: Begun, ask: RegisterOperation, answer: Told, index: u64) {
+    fn answered_in_session(
+        &mut self,
+        begun: Begun,
+        ask: RegisterOperation,
+        answer: RegisterResponse,
+        index: u64,
+    ) {
         self.seen.insert(begun.partition, index);
         let end = End::Answered { at: now(), answer, index: Index(index) };
         let operation = self.operation(begun, ask, end);

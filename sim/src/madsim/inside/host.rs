@@ -12,7 +12,7 @@ use kotoba_db_cluster::{
     multiraft::NodeOutput,
     raft::{Body, Output, RoleKind},
     runtime::{Acceptor, Connection, Disk, Host, Waiting},
-    watcher::{Moment, Watcher},
+    watcher::{DriverEvent, Watcher},
 };
 use madsim::{
     plugin::{node, simulator},
@@ -142,10 +142,10 @@ impl Host for World {
 }
 
 impl Watcher for World {
-    fn watch(&self, moment: &Moment<'_>) {
+    fn watch(&self, event: &DriverEvent<'_>) {
         work_limit::charge();
-        self.auditor.watch(node(), moment);
-        if matters(moment) {
+        self.auditor.watch(node(), event);
+        if matters(event) {
             self.maybe_aim();
         }
     }
@@ -172,8 +172,8 @@ impl World {
 }
 
 /// Whether a crash now is of interest: a vote or an acknowledgement is given, or a leader elected.
-fn matters(moment: &Moment<'_>) -> bool {
-    let Moment::Wants { output, .. } = moment else { return false };
+fn matters(event: &DriverEvent<'_>) -> bool {
+    let DriverEvent::Output { output, .. } = event else { return false };
     match output {
         NodeOutput::Send { message, .. } => matches!(
             message.message.body,

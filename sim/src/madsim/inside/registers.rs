@@ -37,7 +37,7 @@ pub(super) enum RegisterOperation {
 
 /// A client's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) enum Told {
+pub(super) enum RegisterResponse {
     /// The value was written.
     Written,
     /// This is the value.
@@ -65,15 +65,15 @@ impl Default for Register {
 
 impl Model for Register {
     type Operation = RegisterOperation;
-    type Answer = Told;
+    type Answer = RegisterResponse;
 
-    fn step(&mut self, ask: &RegisterOperation) -> Told {
+    fn step(&mut self, ask: &RegisterOperation) -> RegisterResponse {
         match ask {
             RegisterOperation::Write { value, .. } => {
                 self.0.clone_from(value);
-                Told::Written
+                RegisterResponse::Written
             }
-            RegisterOperation::Read { .. } => Told::Found(self.0.clone()),
+            RegisterOperation::Read { .. } => RegisterResponse::Found(self.0.clone()),
         }
     }
 
@@ -105,7 +105,7 @@ pub(super) struct Version {
 /// A description of the anomaly.
 pub(super) fn check<'h>(
     versions: &[Version],
-    operations: impl IntoIterator<Item = &'h Operation<RegisterOperation, Told>>,
+    operations: impl IntoIterator<Item = &'h Operation<RegisterOperation, RegisterResponse>>,
     refused: &[String],
 ) -> Result<(), String> {
     let mut places = BTreeMap::new();
@@ -138,14 +138,14 @@ pub(super) fn check<'h>(
             }
             (
                 RegisterOperation::Read { .. },
-                End::Answered { at: answered, answer: Told::Found(value), .. },
+                End::Answered { at: answered, answer: RegisterResponse::Found(value), .. },
             ) => {
                 let Some(&at) = places.get(value.as_str()) else {
                     return Err(format!("client {} read {value}, which was never written", operation.client));
                 };
                 spans.push(span(at, *answered));
             }
-            (RegisterOperation::Read { .. }, End::Answered { answer: Told::Written, .. }) => {
+            (RegisterOperation::Read { .. }, End::Answered { answer: RegisterResponse::Written, .. }) => {
                 return Err(format!("client {} read and was told that it wrote", operation.client));
             }
             (RegisterOperation::Read { .. }, End::Unknown) => {}
@@ -194,23 +194,23 @@ mod tests {
     fn operation(
         ask: RegisterOperation,
         invoked: TrueTime,
-        end: End<Told>,
-    ) -> Operation<RegisterOperation, Told> {
+        end: End<RegisterResponse>,
+    ) -> Operation<RegisterOperation, RegisterResponse> {
         Operation { client: 0, serial: 1, group: GroupId(1), operation: ask, invoked, end }
     }
 
     /// A write that was answered, at the place where `a`, `b`, `c` stand in their alphabet.
-    fn write(value: &str, asked: TrueTime, at: TrueTime) -> Operation<RegisterOperation, Told> {
-        let end = End::Answered { at, answer: Told::Written, index: place(value) };
+    fn write(value: &str, asked: TrueTime, at: TrueTime) -> Operation<RegisterOperation, RegisterResponse> {
+        let end = End::Answered { at, answer: RegisterResponse::Written, index: place(value) };
         operation(RegisterOperation::Write { register: 0, value: value.into() }, asked, end)
     }
 
-    fn unknown(value: &str, asked: TrueTime) -> Operation<RegisterOperation, Told> {
+    fn unknown(value: &str, asked: TrueTime) -> Operation<RegisterOperation, RegisterResponse> {
         operation(RegisterOperation::Write { register: 0, value: value.into() }, asked, End::Unknown)
     }
 
-    fn read(value: &str, asked: TrueTime, at: TrueTime) -> Operation<RegisterOperation, Told> {
-        let end = End::Answered { at, answer: Told::Found(value.into()), index: place(value) };
+    fn read(value: &str, asked: TrueTime, at: TrueTime) -> Operation<RegisterOperation, RegisterResponse> {
+        let end = End::Answered { at, answer: RegisterResponse::Found(value.into()), index: place(value) };
         operation(RegisterOperation::Read { register: 0 }, asked, end)
     }
 
@@ -218,7 +218,7 @@ mod tests {
         Index(value.bytes().next().map_or(0, u64::from))
     }
 
-    fn verdict(versions: &[&str], operations: &[Operation<RegisterOperation, Told>]) -> bool {
+    fn verdict(versions: &[&str], operations: &[Operation<RegisterOperation, RegisterResponse>]) -> bool {
         let version = |value: &&str| Version { value: (*value).into(), index: place(value) };
         let versions: Vec<_> = versions.iter().map(version).collect();
         check(&versions, operations, &["never".into()]).is_ok()
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn an_acknowledgement_names_the_place_of_its_write() {
         let mut elsewhere = write("b", 1, 2);
-        elsewhere.end = End::Answered { at: 2, answer: Told::Written, index: Index(7) };
+        elsewhere.end = End::Answered { at: 2, answer: RegisterResponse::Written, index: Index(7) };
         assert!(!verdict(&["a", "b"], &[elsewhere]));
     }
 }

@@ -192,6 +192,6 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn take_out(&mut self, group: GroupId, fault: &GroupFault) {
         self.fail(group, fault);
         self.replicas.stop(group);
-        watcher::set(self.replicas.node());
+        watcher::state_changed(self.replicas.node());
     }
 }

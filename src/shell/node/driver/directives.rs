@@ -78,7 +78,7 @@ impl<V: Send + 'static> Driver<V> {
 
     fn send(&mut self, peer: PeerId, GroupMessage { group, message }: GroupMessage, payload: Payload) {
         let Some(message) = self.unary.intercept(group, message) else { return };
-        if watcher::loses(&message.body, self.settings.failure_rate) {
+        if watcher::should_drop(&message.body, self.settings.failure_rate) {
             return;
         }
         let encoded = match payload {

@@ -31,7 +31,7 @@ impl<V: Send + 'static> Driver<V> {
             } else {
                 self.settings.replica.election_delay()
             });
-            watcher::set(self.replicas.node());
+            watcher::state_changed(self.replicas.node());
         }
         let due = self.evacuation.as_ref().filter(|evacuation| evacuation.next_attempt <= now);
         let Some(&Evacuation { attempts, .. }) = due else { return };

@@ -87,7 +87,7 @@ impl<V: Send + 'static> Driver<V> {
         }
         let settings = self.settings.replica.settings(group, id);
         self.replicas.begin(self.now, group, settings, first, routes_of(&self.meta, group));
-        watcher::set(self.replicas.node());
+        watcher::state_changed(self.replicas.node());
         match self.founding.vote_requests.remove(&group) {
             Some((sender, request)) => self.on_message(sender, group, request, Payload::None),
             None if is_preferred => self.step_group(group, Input::Campaign),

@@ -63,7 +63,7 @@ impl Held {
             .map(removal)
             .collect();
         if !ended.is_empty() {
-            watcher::forgets(&ended);
+            watcher::removing_logs(&ended);
             let removed = finish_removals(writer, recovery, &ended);
             watcher::completed(&[watcher::AT_START], &removed);
             removed?;

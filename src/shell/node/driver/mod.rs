@@ -262,7 +262,7 @@ impl<V: Send + 'static> Driver<V> {
         commands: mpsc::Receiver<Command>,
         events: mpsc::UnboundedReceiver<Event>,
     ) {
-        watcher::set(self.replicas.node());
+        watcher::state_changed(self.replicas.node());
         self.replay_committed();
         self.first_campaigns();
         self.begin_replicas();
@@ -274,7 +274,7 @@ impl<V: Send + 'static> Driver<V> {
             let turn = intake.next_turn(deadline).await;
             self.now = self.clock.now();
             if self.replicas.excuse_lateness(self.now) {
-                watcher::set(self.replicas.node());
+                watcher::state_changed(self.replicas.node());
                 tracing::info!(
                     "this node stood still: it listens for an election time-out before it misses anybody"
                 );
@@ -339,15 +339,15 @@ impl<V: Send + 'static> Driver<V> {
     /// Feeds one input to the core and handles its outputs. A group that violates an invariant is quarantined, and the others continue.
     fn step(&mut self, input: NodeInput) {
         let now = self.now;
-        watcher::given(now, &input, self.replicas.node());
+        watcher::input(now, &input, self.replicas.node());
         if catch_unwind(AssertUnwindSafe(|| self.replicas.handle(now, input))).is_err() {
             self.quarantine();
         }
         while let Some(output) = self.replicas.next_output() {
-            watcher::wants(&output, self.replicas.node(), self.replicas.log());
+            watcher::output(&output, self.replicas.node(), self.replicas.log());
             self.carry_out(output);
         }
-        watcher::done(self.replicas.node());
+        watcher::input_handled(self.replicas.node());
     }
 
     fn step_group(&mut self, group: GroupId, input: Input) {
@@ -356,7 +356,7 @@ impl<V: Send + 'static> Driver<V> {
 
     fn quarantine(&mut self) {
         let Some(group) = self.replicas.quarantine() else { return };
-        watcher::set(self.replicas.node());
+        watcher::state_changed(self.replicas.node());
         let what =
             "an invariant of the consensus core does not hold, the panic message in the log says which";
         self.fail(group, &GroupFault::new(ErrorCode::Quarantined, what));
@@ -403,7 +403,7 @@ impl<V: Send + 'static> Driver<V> {
             self.fail(group, &fault);
             self.replicas.stop(group);
         }
-        watcher::set(self.replicas.node());
+        watcher::state_changed(self.replicas.node());
     }
 
     fn on_command(&mut self, command: Command) {

@@ -34,7 +34,7 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn show_writes(&self, first: usize) {
         self.replicas.queued_writes()[first..]
             .iter()
-            .for_each(|write| watcher::wrote(write, self.replicas.log()));
+            .for_each(|write| watcher::write_queued(write, self.replicas.log()));
     }
 
     fn carry_out_for(&mut self, group: GroupId, output: Output) {

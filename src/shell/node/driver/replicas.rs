@@ -47,7 +47,7 @@ impl<V: Send + 'static> Driver<V> {
             meta.map.hosted_at(own).for_each(|(group, id)| self.begin_replica(group, id));
             self.submit_foundings();
         }
-        watcher::set(self.replicas.node());
+        watcher::state_changed(self.replicas.node());
     }
 
     /// Adopts a meta state from another node, because the local meta replica was damaged. The local map may be lost too, so a replica that

@@ -12,4 +12,4 @@ pub(crate) use self::simulated::{
     AT_START, applied, completed, done, forgets, given, loses, recovered, set, submitted, wants, wrote,
 };
 #[cfg(madsim)]
-pub use self::simulated::{Moment, Watcher, install};
+pub use self::simulated::{DriverEvent, Watcher, install};

@@ -10,20 +10,20 @@ use kotoba_storage::wal::{GroupWrite, LogIndex, Recovery, WriteError, WriteRecei
 
 /// An event in a driver loop's interaction with its core.
 #[derive(Debug)]
-pub enum Moment<'a> {
+pub enum DriverEvent<'a> {
     /// The WAL was recovered.
     Recovered(&'a Recovery),
     /// Startup is about to delete the logs of removed replicas. From now on they may or may not exist.
-    Forgets {
+    RemovingLogs {
         /// The WAL tag of the deletions.
         tag: u64,
         /// The deletions.
         writes: &'a [GroupWrite],
     },
     /// The core's state has changed without an input: by a restart or a membership update.
-    Set(&'a Node),
+    StateChanged(&'a Node),
     /// The core is about to be given an input.
-    Given {
+    Input {
         /// The core's time.
         now: Now,
         /// The input.
@@ -32,7 +32,7 @@ pub enum Moment<'a> {
         node: &'a Node,
     },
     /// The core has emitted an output, which is about to be handled.
-    Wants {
+    Output {
         /// The output.
         output: &'a NodeOutput,
         /// The core.
@@ -41,9 +41,9 @@ pub enum Moment<'a> {
         log: &'a LogIndex,
     },
     /// All outputs of an input were handled.
-    Done(&'a Node),
+    InputHandled(&'a Node),
     /// A write is queued until the end of the turn.
-    Wrote {
+    WriteQueued {
         /// The write.
         write: &'a GroupWrite,
         /// The node's logs, which hold its entries by now.
@@ -72,7 +72,7 @@ pub enum Moment<'a> {
 /// Observes the nodes. Every call comes from a task of the observed node.
 pub trait Watcher: Send + Sync + 'static {
     /// Reports an event of the node's driver loop.
-    fn watch(&self, moment: &Moment<'_>);
+    fn watch(&self, event: &DriverEvent<'_>);
 
     /// Whether to drop the append or snapshot chunk being sent, given the node's `ReplicationConfig::failure_rate`.
     fn fails_replication(&self, failure_rate: f32) -> bool;
@@ -95,43 +95,43 @@ fn watcher() -> &'static dyn Watcher {
 pub(crate) const AT_START: u64 = 0;
 
 pub(crate) fn recovered(recovery: &Recovery) {
-    watcher().watch(&Moment::Recovered(recovery));
+    watcher().watch(&DriverEvent::Recovered(recovery));
 }
 
-pub(crate) fn forgets(writes: &[GroupWrite]) {
-    watcher().watch(&Moment::Forgets { tag: AT_START, writes });
+pub(crate) fn removing_logs(writes: &[GroupWrite]) {
+    watcher().watch(&DriverEvent::RemovingLogs { tag: AT_START, writes });
 }
 
-pub(crate) fn set(node: &Node) {
-    watcher().watch(&Moment::Set(node));
+pub(crate) fn state_changed(node: &Node) {
+    watcher().watch(&DriverEvent::StateChanged(node));
 }
 
-pub(crate) fn given(now: Now, input: &NodeInput, node: &Node) {
-    watcher().watch(&Moment::Given { now, input, node });
+pub(crate) fn input(now: Now, input: &NodeInput, node: &Node) {
+    watcher().watch(&DriverEvent::Input { now, input, node });
 }
 
-pub(crate) fn wants(output: &NodeOutput, node: &Node, log: &LogIndex) {
-    watcher().watch(&Moment::Wants { output, node, log });
+pub(crate) fn output(output: &NodeOutput, node: &Node, log: &LogIndex) {
+    watcher().watch(&DriverEvent::Output { output, node, log });
 }
 
-pub(crate) fn done(node: &Node) {
-    watcher().watch(&Moment::Done(node));
+pub(crate) fn input_handled(node: &Node) {
+    watcher().watch(&DriverEvent::InputHandled(node));
 }
 
-pub(crate) fn wrote(write: &GroupWrite, log: &LogIndex) {
-    watcher().watch(&Moment::Wrote { write, log });
+pub(crate) fn write_queued(write: &GroupWrite, log: &LogIndex) {
+    watcher().watch(&DriverEvent::WriteQueued { write, log });
 }
 
 pub(crate) fn submitted(tag: u64) {
-    watcher().watch(&Moment::Submitted(tag));
+    watcher().watch(&DriverEvent::Submitted(tag));
 }
 
 pub(crate) fn completed(tags: &[u64], result: &Result<WriteReceipt, WriteError>) {
-    watcher().watch(&Moment::Completed { tags, result });
+    watcher().watch(&DriverEvent::Completed { tags, result });
 }
 
 /// Only messages with entries or snapshot data are dropped.
-pub(crate) fn loses(body: &Body, failure_rate: f32) -> bool {
+pub(crate) fn should_drop(body: &Body, failure_rate: f32) -> bool {
     let replicates = match body {
         Body::Append(append) => !append.entries.is_empty(),
         Body::SnapshotChunk(_) => true,
@@ -151,5 +151,5 @@ pub(crate) fn loses(body: &Body, failure_rate: f32) -> bool {
 }
 
 pub(crate) fn applied(group: GroupId, index: Index, digest: u128) {
-    watcher().watch(&Moment::Applied { group, index, digest });
+    watcher().watch(&DriverEvent::Applied { group, index, digest });
 }
