@@ -70,11 +70,6 @@ def problems() -> Iterator[str]:
             target = (path.parent / unquote(url.path)).resolve() if url.path else path
             if not url.scheme and not resolves(target, url.fragment):
                 yield f"{path.relative_to(ROOT)}: broken link to {url.geturl()}"
-    for source in sorted([*ROOT.glob("*.md"), *ROOT.glob("*/README.md")]):
-        for _, link, fragment in RELATIVE_LINK.findall(source.read_text()):
-            target = (source.parent / link).resolve()
-            if not resolves(built(target) if fragment and target.is_relative_to(DOCS) else target, fragment[1:]):
-                yield f"{source.relative_to(ROOT)}: broken link to {link}{fragment}"
 
 
 def main() -> None:

@@ -1,5 +1,6 @@
-//! Checks that read the source: layers, documented limits, and what the simulator calls.
+//! Checks that read the source: layers, documented limits, the manual's links, and what the simulator calls.
 
 mod layers;
 mod limits_page;
+mod links;
 mod simulated_procedures;
