@@ -7,7 +7,7 @@ use tonic::Request;
 
 use crate::harness::{Cluster, WAIT_TIMEOUT, eventually, peer_service, service};
 
-async fn as_admin(cluster: &Cluster, arguments: &[&str]) -> crate::command::Finished {
+pub(crate) async fn as_admin(cluster: &Cluster, arguments: &[&str]) -> crate::command::Finished {
     let password = cluster.path("password").display().to_string();
     cluster.command(&[arguments, &["--user=neo4j", "--password-file", &password]].concat()).await
 }
@@ -22,7 +22,7 @@ async fn until_verified(cluster: &Cluster) {
     .await;
 }
 
-fn launch_with_password(cluster: &mut Cluster, node: usize) {
+pub(crate) fn launch_with_password(cluster: &mut Cluster, node: usize) {
     let mut line = cluster.command_line(node);
     line.push(format!("--admin-password-file={}", cluster.path("password").display()));
     cluster.launch_with(node, &line);

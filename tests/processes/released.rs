@@ -19,6 +19,7 @@ use crate::{
     draining::bolt_address,
     harness::{Cluster, Draws, WAIT_TIMEOUT, eventually, service},
     history::{attempt, integer, rows},
+    member_authentication::{as_admin, launch_with_password},
     metrics::{scrape, series},
 };
 
@@ -276,6 +277,31 @@ async fn a_migration_serves_no_data_until_a_dead_member_is_removed() {
         check_migrated(&cluster, &acknowledged).await;
         cluster.finish();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_admin_can_remove_a_dead_member_that_blocks_the_migration() {
+    let (mut cluster, _) = prepare_cluster(CLUSTERS[0]);
+    fs::write(cluster.path("password"), "long enough").unwrap();
+    [0, 2].into_iter().for_each(|node| launch_with_password(&mut cluster, node));
+    let until_printed = async |cluster: &Cluster, arguments: &[&str], words: &str| {
+        eventually(words, WAIT_TIMEOUT, async || {
+            let finished = as_admin(cluster, arguments).await;
+            finished.stdout.contains(words).then_some(()).ok_or(format!("{finished:?}"))
+        })
+        .await;
+    };
+    until_printed(&cluster, &["status"], "member remove n2").await;
+
+    let removal = ["member", "remove", "n2", "--replicas=2"];
+    fs::write(cluster.path("password"), "not the one").unwrap();
+    for finished in [cluster.command(&removal).await, as_admin(&cluster, &removal).await] {
+        assert!(finished.code == 1 && finished.stderr.contains("password"), "{finished:?}");
+    }
+    fs::write(cluster.path("password"), "long enough").unwrap();
+    as_admin(&cluster, &removal).await.success();
+    until_printed(&cluster, &["user", "list"], "neo4j").await;
+    cluster.finish();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

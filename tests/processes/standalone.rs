@@ -2,9 +2,11 @@
 
 use std::fs;
 
+use kotoba_db_cluster::client::v1;
+
 use crate::{
     command::run,
-    harness::{Cluster, WAIT_TIMEOUT, eventually, free_port},
+    harness::{Cluster, WAIT_TIMEOUT, eventually, free_port, peer_service},
     history::{integer, rows},
 };
 
@@ -62,6 +64,26 @@ async fn a_node_that_has_founded_a_cluster_stops_for_good_when_members_dial_it()
     cluster.wipe(0);
     cluster.launch(0);
     cluster.until_caught_up(0).await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founder_also_stops_for_a_member_whose_feature_level_it_refuses() {
+    let mut cluster = Cluster::prepare(1, 1);
+    cluster.launch(0);
+    cluster.until_serving().await;
+    let mut node = peer_service(&cluster.nodes[0].address);
+    let own = node.handshake(v1::Hello::default()).await.unwrap().into_inner();
+    let member = v1::Hello {
+        node_id: "n2".into(),
+        dialled_node_id: own.node_id.clone(),
+        cluster_id: "a".repeat(own.cluster_id.len()),
+        feature_level: own.feature_level - 1,
+        ..own
+    };
+    assert!(node.handshake(member).await.is_err());
+    assert_ne!(cluster.ended(0).await, 0);
+    assert!(cluster.log_of(0).contains("move this directory away"), "{}", cluster.log_of(0));
     cluster.finish();
 }
 

@@ -262,6 +262,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
         exposure: exposure.clone(),
         without_passwords: config.without_passwords,
         cluster_secret: config.cluster_secret.clone(),
+        first_admin: config.first_admin.clone(),
     };
     let services = Services::new(config.node_id.clone(), own_address, access);
     let server = PeerServer::new(hello.clone());

@@ -90,8 +90,9 @@ impl PeerService for PeerServer {
             return Err(refusal.status());
         }
         let mut hello = self.hello.current();
-        super::hello::check_caller(&hello, request.get_ref()).map_err(|refusal| refusal.status())?;
+        // A claim counts even if the caller is refused: its cluster may have a lower level than one that this node has founded.
         claims::note(&self.claims, &hello, request.get_ref());
+        super::hello::check_caller(&hello, request.get_ref()).map_err(|refusal| refusal.status())?;
         probe::echo_padding(request.into_inner(), &mut hello);
         Ok(Response::new(hello))
     }

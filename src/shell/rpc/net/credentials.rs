@@ -35,6 +35,13 @@ impl Credentials {
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
         Self { user: user.into(), password: password.into() }
     }
+
+    /// Compares the passwords in constant time, which `==` does not.
+    #[doc(hidden)]
+    pub fn matches(&self, other: &Self) -> bool {
+        self.user == other.user
+            && blake3::hash(self.password.as_bytes()) == blake3::hash(other.password.as_bytes())
+    }
 }
 
 /// Never shows the password.

@@ -111,7 +111,16 @@ impl Services {
         };
         match (caller, certified_user(call)) {
             _ if self.0.access.without_passwords => Ok(Login::trusted()),
-            (Some(Caller::User(credentials)), _) => serving.authenticate(Some(credentials), address).await,
+            (Some(Caller::User(credentials)), _) => {
+                // The first admin is created after a migration, which may wait for that admin to remove a dead member.
+                let first_admin = self.0.access.first_admin.as_ref().filter(|_| serving.users.awaits_first());
+                if first_admin.is_some_and(|admin| admin.matches(&credentials))
+                    && serving.is_migrating_without_users().await
+                {
+                    return Ok(Login::trusted());
+                }
+                serving.authenticate(Some(credentials), address).await
+            }
             (Some(Caller::Member(directory)), _) if is_member(directory) => {
                 let proof = call.headers.get(PROOF_HEADER).map(|header| parse_proof(header.as_bytes()));
                 let verified =

@@ -10,6 +10,7 @@ mod methods;
 use std::{net::SocketAddr, task::Poll, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
+use kotoba_consensus::raft::GroupId;
 use kotoba_node::{handle::layout::Stage, users::Login};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -38,6 +39,7 @@ pub(crate) struct Access {
     /// Whether gRPC skips password authentication.
     pub(crate) without_passwords: bool,
     pub(crate) cluster_secret: Option<ClusterSecret>,
+    pub(crate) first_admin: Option<Credentials>,
 }
 
 impl Access {
@@ -113,6 +115,20 @@ impl Serving {
             });
         }
         login
+    }
+
+    /// Whether the cluster has no users and is too old to create one. The meta group confirms that, because the local replica may lag.
+    async fn is_migrating_without_users(&self) -> bool {
+        let handle = &self.router.handle;
+        let holds = || {
+            !handle.shared.is_migrated()
+                && self.users.accounts().is_ok_and(|known| known.iter().next().is_none())
+        };
+        let catch_up = async {
+            let index = self.router.barriers.confirm(GroupId::META, CATCH_UP_TIMEOUT).await.ok()?;
+            timeout(CATCH_UP_TIMEOUT, handle.wait_applied(GroupId::META, index)).await.ok()?.ok()
+        };
+        holds() && Box::pin(catch_up).await.is_some() && holds()
     }
 
     async fn catch_up(&self) {
