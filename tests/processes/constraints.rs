@@ -142,6 +142,7 @@ async fn constraints_on_relationships_hold_with_and_without_a_projection() {
             ("CREATE ()-[:T {v: 2.0}]->()", "both have"),
             ("CREATE ()-[:T {v: [5]}]->()-[:T {v: [5]}]->()", "both have"),
             ("MATCH ()-[r:T]->() REMOVE r.v", "has type T and no v"),
+            ("CREATE ()-[:T {w: 'mine'}]->()", "no v: [:T {w: \"mine\"}]"),
         ] {
             assert!(refusal(client, statement).await.contains(expected), "{statement}");
         }

@@ -281,7 +281,8 @@ async fn reverts_compose_and_an_erasure_blocks_only_its_own_entity() {
     let revert = async |step: usize| {
         attempt(&client, &format!("CALL db.revert({}, {})", moments[step], moments[step + 1])).await
     };
-    assert!(revert(3).await.is_err_and(|error| error.what().contains("has changed nothing")));
+    let refusal = revert(3).await.unwrap_err().what();
+    assert!(refusal.contains("has changed nothing") && refusal.contains("{balance: 7, i: 0"), "{refusal}");
     // The relationship of step 1 has another id by the time that step is reverted.
     for (step, entities) in [(4, 1), (3, 2), (2, 2), (1, 1), (0, 1)] {
         assert_eq!(

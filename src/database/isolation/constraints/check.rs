@@ -18,7 +18,7 @@ use crate::{
     ProjectionWait, Transaction,
     constraints::{
         Constraints,
-        violation::{Subject, lacking, shared, unique},
+        violation::{Subject, lacking, lacking_after_write, shared, unique},
     },
     errors::{cluster_error, conflict},
     memory::Cost,
@@ -127,7 +127,7 @@ impl Transaction {
     ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
         self.supervisor.reads_properties(&constraint.properties);
         let mut breaches: Vec<_> =
-            nodes.iter().map(|node| lacking(constraint, Subject::Node(node))).collect();
+            nodes.iter().map(|node| lacking_after_write(constraint, Subject::Node(node))).collect();
         let (mut places, mut filters) = (Vec::new(), Vec::new());
         let mut unindexed = BTreeMap::<Key, Vec<usize>>::new();
         for (place, node) in nodes.iter().enumerate() {
@@ -174,7 +174,7 @@ impl Transaction {
         edges: &[Arc<Relationship>],
     ) -> Result<Vec<Option<ClusterError>>, ClusterError> {
         let mut breaches: Vec<_> =
-            edges.iter().map(|edge| lacking(constraint, Subject::Edge(edge))).collect();
+            edges.iter().map(|edge| lacking_after_write(constraint, Subject::Edge(edge))).collect();
         let mut places = BTreeMap::<Key, Vec<usize>>::new();
         for (place, edge) in edges.iter().enumerate() {
             if let Some(values) = unique(constraint, Subject::Edge(edge)) {

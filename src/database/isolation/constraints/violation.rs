@@ -1,6 +1,6 @@
 //! Checks one entity against a constraint, and builds the errors for violations.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{Cid, mvcc::Identity};
@@ -37,6 +37,20 @@ impl<'a> Subject<'a> {
     }
 }
 
+/// A Cypher pattern with the labels or the type, and an excerpt of the properties.
+impl fmt::Display for Subject<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let excerpt = |properties: &Map| show(&Value::Map(Arc::new(properties.clone())));
+        match self {
+            Self::Node(node) => {
+                let labels: String = node.labels.iter().map(|label| format!(":{label}")).collect();
+                write!(f, "({})", format!("{labels} {}", excerpt(&node.properties)).trim_start())
+            }
+            Self::Edge(edge) => write!(f, "[:{} {}]", edge.kind, excerpt(&edge.properties)),
+        }
+    }
+}
+
 /// The values that must be unique to an entity.
 pub fn unique(constraint: &Index, subject: Subject<'_>) -> Option<Key> {
     let properties = subject.covered_by(constraint).filter(|_| constraint.is_unique)?;
@@ -52,6 +66,12 @@ pub fn lacking(constraint: &Index, subject: Subject<'_>) -> Option<ClusterError>
     let cid = Cid::from_digest(subject.identity());
     let what = format!("constraint {name}: {noun} {cid} has {tag} {label} and no {missing}");
     Some(ClusterError::new(ErrorCode::Constraint, what))
+}
+
+/// Like [`lacking`], for an entity that the transaction has written. The rollback may remove it, so its id would not identify it.
+pub fn lacking_after_write(constraint: &Index, subject: Subject<'_>) -> Option<ClusterError> {
+    let error = lacking(constraint, subject)?;
+    Some(ClusterError::new(error.code(), format!("{}: {subject}", error.what())))
 }
 
 pub fn shared(constraint: &Index, subject: Subject<'_>, other: Identity) -> ClusterError {

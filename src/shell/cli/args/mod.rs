@@ -87,7 +87,7 @@ pub(crate) enum Command {
     Changes(crate::history::ChangesArgs),
     /// Shows or sets how long history is kept.
     Retention(crate::history::RetentionArgs),
-    /// Removes nodes and edges from the graph, its history and the files of all nodes. This cannot be undone.
+    /// Removes nodes and edges from a database and its branches, with their history. Backups keep them. This cannot be undone.
     Erase(crate::history::EraseArgs),
     /// Saves the state of every partition, with its history, while the cluster serves.
     Backup(BackupArgs),

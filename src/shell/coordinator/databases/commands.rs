@@ -399,13 +399,15 @@ pub(crate) fn configured(before: DatabaseOptions, options: Options) -> DatabaseO
     }
 }
 
-fn refusal(verb: &str, name: &str, why: DatabaseRefusal) -> Failure {
-    let code = match why {
-        DatabaseRefusal::NameTaken => "Neo.ClientError.Database.ExistingDatabaseFound",
-        DatabaseRefusal::TooMany => "Neo.DatabaseError.Database.DatabaseLimitReached",
-        _ => ARGUMENT,
+pub(super) const NAME_TAKEN: &str = "Neo.ClientError.Database.ExistingDatabaseFound";
+
+pub(super) fn refusal(verb: &str, name: &str, why: DatabaseRefusal) -> Failure {
+    let (code, advice) = match why {
+        DatabaseRefusal::NameTaken => (NAME_TAKEN, "; next: choose another name, or drop that database"),
+        DatabaseRefusal::TooMany => ("Neo.DatabaseError.Database.DatabaseLimitReached", ""),
+        _ => (ARGUMENT, ""),
     };
-    Failure { code, message: format!("Cannot {verb} database '{name:.100}': {why}.") }
+    Failure { code, message: format!("Cannot {verb} database '{name:.100}': {why}{advice}.") }
 }
 
 fn not_dropped(name: &str) -> Failure {

@@ -23,13 +23,14 @@ use kotoba_rpc::{
     types::Role,
 };
 
-use super::Databases;
+use super::{
+    Databases,
+    commands::{NAME_TAKEN, refusal},
+};
 use crate::{
     administration::UserChanges,
     statement::commands::{forbidden, partly_committed},
 };
-
-const NAME_TAKEN: &str = "Neo.ClientError.Database.ExistingDatabaseFound";
 
 #[derive(Debug, Default)]
 pub(crate) struct Administration {
@@ -142,8 +143,7 @@ impl Administration {
         let exists = self.holder(directory, &name).is_some();
         // The first command checks itself at the commit, before anything happens. For later ones this spares an undo.
         if !self.commands.is_empty() && must_exist == Some(!exists) {
-            let message = format!("Cannot create database '{name:.100}': {}.", DatabaseRefusal::NameTaken);
-            let taken = Failure { code: NAME_TAKEN, message };
+            let taken = refusal("create", &name, DatabaseRefusal::NameTaken);
             return Err(if exists { taken } else { failure(DatabaseRef::name(&name).not_found()) });
         }
         let is_change = must_exist.is_some()

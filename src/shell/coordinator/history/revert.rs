@@ -12,7 +12,7 @@ use kotoba_graph::{
     mvcc::{Edge, Ends, Found, IdQuery, Identity, ReadOp},
     numeric_id,
 };
-use kotoba_isolation::{ReadSnapshot, values};
+use kotoba_isolation::{ReadSnapshot, constraints::violation::Subject, values};
 use kotoba_query::{Monitor as _, NodeId, Relationship, RelationshipId, Value};
 use kotoba_rpc::error::ClusterError;
 
@@ -139,14 +139,28 @@ impl<'t> Revert<'t> {
         if self.conflicts.is_empty() {
             return Ok(self.rows);
         }
-        let named =
-            self.conflicts.iter().take(NAMED_IN_REFUSAL).map(|entity| Cid::from_digest(*entity).to_string());
         Err(refusal(format!(
-            "db.revert has changed nothing, because later changes depend on these. {} entities are in the way, among them {}; \
-             next: revert those changes first, or end the range later",
+            "db.revert has changed nothing, because later changes depend on the reverted ones. {} entities are in the way, among \
+             them {}; next: revert the later changes first, or end the range later",
             self.conflicts.len(),
-            Vec::from_iter(named).join(", ")
+            self.describe_conflicts().await?.join(", ")
         )))
+    }
+
+    /// The element ids of the first conflicting entities, each with its present contents.
+    async fn describe_conflicts(&mut self) -> Result<Vec<String>, ClusterError> {
+        let ids: BTreeSet<_> = self.conflicts.iter().take(NAMED_IN_REFUSAL).copied().insert_all();
+        let mut found = self.reader.core.edges(ids.iter().map(|id| (*id, None)).insert_all()).await?;
+        found.extend(self.reader.core.read_with_tombstones(ids.clone()).await?);
+        let describe = |id: Identity| {
+            let contents = match found.iter().find(|entity| entity.identity == id && !entity.deleted) {
+                Some(edge) if edge.edge.is_some() => Subject::Edge(&*values::relationship(edge)?).to_string(),
+                Some(node) => Subject::Node(&*values::node_of(id, &node.block)?).to_string(),
+                None => "(deleted)".to_owned(),
+            };
+            Ok(format!("{} {contents}", Cid::from_digest(id)))
+        };
+        ids.into_iter().map(describe).collect()
     }
 
     async fn revert_nodes(&mut self, nodes: &[(&Identity, &NetChange)]) -> Result<(), ClusterError> {

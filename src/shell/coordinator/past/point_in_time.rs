@@ -117,7 +117,7 @@ impl PointInTime {
 /// The snapshot that has exactly the changes up to a position.
 pub fn snapshot_of(position: FeedPosition) -> Result<Timestamp, ClusterError> {
     let within =
-        || refusal("the cursor is within a transaction: use the change's timestamp, or that plus one");
+        || refusal("the cursor is within a transaction; next: use the change's timestamp, or that plus one");
     position.is_snapshot().then_some(position.timestamp).ok_or_else(within)
 }
 
