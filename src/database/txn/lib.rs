@@ -10,7 +10,7 @@
 //! | [`Oracle`] | issues increasing timestamps |
 //! | [`Coordinator`] | runs one two-phase commit, in chunks if it is large |
 //! | [`ReadKeys`] | decides whether a write conflicts with a read set |
-//! | [`SingleNodeCommit`] | one-phase commit, where one node is the only voter |
+//! | [`SingleNodeCommit`] | one-phase commit in a cluster of one node |
 //! | [`apply`] | applies a log entry to a partition's rows, deterministically |
 //! | [`ReadTracker`] | tracks the highest read timestamp on a partition's leader |
 //! | [`Fence`] | proves that a snapshot is still the latest |

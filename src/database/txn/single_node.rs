@@ -1,4 +1,4 @@
-//! Single-node commit: one log entry, on a node that is the only voter of all partitions.
+//! Single-node commit: one log entry, in a cluster of one node.
 //!
 //! Every entry passes through that node. So when it appends the transaction's entry, it can tell that the read set is unchanged, and
 //! keep later writes above the commit. No locks are needed.

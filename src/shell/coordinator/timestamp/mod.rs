@@ -6,7 +6,6 @@
 //! | `oracle` | the oracle on the meta group's leader |
 //! | `quorum` | confirms that it leads |
 //! | `leader_window` | the latest stable-leader window |
-//! | `learner` | keeps a learner's partition clocks aligned |
 
 pub(crate) mod client;
 pub(crate) mod leader_window;
