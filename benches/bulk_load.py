@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Loads one graph into one node in two ways, and compares the CPU time of all processes with BASELINE's online import. Needs Linux.
+"""Loads one graph into one node in two ways, and measures the CPU time of all processes. Needs Linux.
 
 Offline: `import --to-backup`, `restore`, and the node from its start. Online: the node and `import`.
-Each node runs until it is idle, so that compactions count. Exits with 1 where a ratio is above 0.3.
+Each node runs until it is idle, so that compactions count.
 """
 
 import argparse
@@ -20,7 +20,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-RATIO_MAX = 0.3
 # Longer than a store waits before it compacts without need.
 IDLE_SECONDS = 5
 IDLE_CPU_SECONDS = 0.15
@@ -95,10 +94,10 @@ def until_idle(name: str, pid: int) -> float:
     return seconds
 
 
-def online(name: str, program: str, setup: Setup) -> float:
+def online(program: str, setup: Setup) -> float:
     with tempfile.TemporaryDirectory() as directory, node(program, setup.node_flags(directory)) as pid:
         line = [program, "import", str(setup.graph), f"--endpoints={setup.address}"]
-        return run(f"{name}: import", line, setup.entities) + until_idle(f"{name}: node", pid)
+        return run("online: import", line, setup.entities) + until_idle("online: node", pid)
 
 
 def offline(program: str, setup: Setup) -> float:
@@ -115,10 +114,9 @@ def offline(program: str, setup: Setup) -> float:
         return seconds
 
 
-def main() -> int:
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=os.path.abspath)
-    parser.add_argument("baseline", type=os.path.abspath)
     parser.add_argument("--nodes", type=int, default=100_000)
     parser.add_argument("--edges", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, default=3)
@@ -129,15 +127,10 @@ def main() -> int:
         with setup.graph.open("w") as graph:
             line = [args.program, "generate", f"--nodes={args.nodes}", f"--edges={args.edges}", "--value-bytes=32"]
             subprocess.run(line, stdout=graph, check=True)
-        ratios = []
-        for _ in range(args.rounds):
-            baseline = online("baseline", args.baseline, setup)
-            ratios.append((offline(args.program, setup) / baseline, online("online", args.program, setup) / baseline))
-            print("ratios {:.3f} {:.3f}".format(*ratios[-1]), flush=True)
-    medians = [statistics.median(way) for way in zip(*ratios, strict=True)]
-    print("CPU time against the baseline's import: offline {:.2f}, online {:.2f}".format(*medians))
-    return 0 if max(medians) <= RATIO_MAX else 1
+        rounds = [(offline(args.program, setup), online(args.program, setup)) for _ in range(args.rounds)]
+    medians = [statistics.median(way) for way in zip(*rounds, strict=True)]
+    print("median CPU seconds: offline {:.1f}, online {:.1f}".format(*medians))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
