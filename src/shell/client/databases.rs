@@ -64,7 +64,7 @@ impl Client {
             };
             retry.record_failure(error.clone());
             if began.elapsed() >= time_limit || retry.is_denied_everywhere(self.routes().addresses().len()) {
-                return Err(error);
+                return Err(retry.into_last().unwrap_or(error));
             }
             self.avoid(&address);
             tokio::time::sleep(backoff.next_pause()).await;

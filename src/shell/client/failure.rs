@@ -54,11 +54,6 @@ pub(super) fn is_access_denied(error: &ClusterError) -> bool {
     )
 }
 
-/// Whether there were enough consecutive denials to have tried every node several times.
-fn is_denied_everywhere(consecutive_denials: usize, nodes: usize) -> bool {
-    consecutive_denials >= 3 * nodes
-}
-
 /// The idempotency key of a write.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestName<'a> {
@@ -70,15 +65,24 @@ pub(super) struct RequestName<'a> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct RetryState {
     maybe_applied: bool,
-    consecutive_denials: usize,
+    attempts: usize,
+    denials: usize,
     last: Option<ClusterError>,
 }
 
 impl RetryState {
     pub(super) fn record_failure(&mut self, error: ClusterError) {
         self.maybe_applied |= error.code().effect() == Effect::Unknown;
-        self.consecutive_denials = if is_access_denied(&error) { self.consecutive_denials + 1 } else { 0 };
-        self.last = Some(error);
+        self.attempts += 1;
+        self.denials += usize::from(is_access_denied(&error));
+        // A node that is down must not hide that the others deny access.
+        if is_access_denied(&error) || !self.is_mostly_denied() {
+            self.last = Some(error);
+        }
+    }
+
+    const fn is_mostly_denied(&self) -> bool {
+        2 * self.denials >= self.attempts
     }
 
     /// Whether a failed attempt may have taken effect.
@@ -111,12 +115,12 @@ impl RetryState {
         is_retryable(error) || (self.maybe_applied && log_index == 0 && !is_conclusive())
     }
 
-    /// Whether retrying is pointless, because all `nodes` deny access.
-    pub(super) fn is_denied_everywhere(&self, nodes: usize) -> bool {
-        is_denied_everywhere(self.consecutive_denials, nodes)
+    /// Whether retrying is pointless, because each of the `nodes` was tried several times, and most attempts were denied.
+    pub(super) const fn is_denied_everywhere(&self, nodes: usize) -> bool {
+        self.denials >= 3 * nodes && self.is_mostly_denied()
     }
 
-    /// What the last attempt failed with.
+    /// The last denial if most attempts were denied, or else what the last attempt failed with.
     pub(super) fn into_last(self) -> Option<ClusterError> {
         self.last
     }
@@ -198,8 +202,20 @@ mod tests {
         retry.record_failure(tls());
         assert!(retry.is_denied_everywhere(2));
         assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST), tls());
-        retry.record_failure(ClusterError::new(ErrorCode::Unavailable, "refused"));
-        assert!(!retry.is_denied_everywhere(2));
+    }
+
+    #[test]
+    fn a_denial_is_reported_beside_a_dead_node_but_not_beside_a_failover() {
+        let denied = ClusterError::new(ErrorCode::Unauthenticated, "the password is wrong");
+        let down = ClusterError::new(ErrorCode::Unavailable, "connection refused");
+        for (round, code) in
+            [([&denied, &denied, &down], denied.code()), ([&denied, &down, &down], down.code())]
+        {
+            let mut retry = RetryState::default();
+            round.iter().cycle().take(30).for_each(|error| retry.record_failure((*error).clone()));
+            assert_eq!(retry.is_denied_everywhere(3), code == denied.code());
+            assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST).code(), code);
+        }
     }
 
     #[test]
