@@ -85,7 +85,7 @@ impl Chunker {
 
     /// Writes a structure header.
     pub(super) fn structure(&mut self, tag: u8, fields: u8) {
-        debug_assert!(fields < 0x10);
+        assert!(fields < 0x10, "a structure has at most 15 fields");
         self.put(&[0xB0 | fields, tag]);
     }
 

@@ -102,3 +102,7 @@ pub use self::{
     summary::{Counters, Kind, Summary},
     transactions::{Termination, TransactionInfo},
 };
+
+/// Whether this crate was compiled without optimisation.
+#[doc(hidden)]
+pub const IS_UNOPTIMISED: bool = cfg!(unoptimised);

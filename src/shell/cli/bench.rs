@@ -103,9 +103,7 @@ impl Measurements {
     }
 
     fn add(&mut self, other: &Self) {
-        // All histograms have the same precision and range, so this cannot fail.
-        let added = self.latencies.add(&other.latencies);
-        debug_assert!(added.is_ok());
+        self.latencies.add(&other.latencies).expect("all histograms have the same precision and range");
         self.errors += other.errors;
     }
 

@@ -146,7 +146,7 @@ impl Welcome {
         } else {
             format!(" --endpoints {address}")
         };
-        let build = match cfg!(debug_assertions) {
+        let build = match kotoba_query::IS_UNOPTIMISED {
             true => {
                 "\nThis build is not optimised. For real data, use `cargo run --release` or `cargo install`."
             }

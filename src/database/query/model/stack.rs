@@ -6,7 +6,7 @@
 use std::{future::poll_fn, pin::Pin};
 
 /// Stack bytes for one level of nesting, in the phase that needs most.
-const LEVEL_BYTES: usize = if cfg!(debug_assertions) { 24 << 10 } else { 6 << 10 };
+const LEVEL_BYTES: usize = if cfg!(unoptimised) { 24 << 10 } else { 6 << 10 };
 /// Stack bytes for what is called at the deepest level: the graph, the monitor, a regular expression.
 const BASE_BYTES: usize = 512 << 10;
 /// Levels that any thread's stack holds.
@@ -32,6 +32,6 @@ pub(crate) fn at_depth<T>(depth: usize, work: impl FnOnce() -> T) -> T {
 
 /// Polls one plan of a statement. Its frames depend on the graph's futures, so they are measured and not counted in levels.
 pub(crate) fn with_room<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
-    const ROOM_BYTES: usize = if cfg!(debug_assertions) { 3 * BASE_BYTES / 2 } else { BASE_BYTES / 2 };
+    const ROOM_BYTES: usize = if cfg!(unoptimised) { 3 * BASE_BYTES / 2 } else { BASE_BYTES / 2 };
     poll_fn(move |context| stacker::maybe_grow(ROOM_BYTES, 4 * BASE_BYTES, || future.as_mut().poll(context)))
 }

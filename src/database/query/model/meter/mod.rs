@@ -186,7 +186,10 @@ impl Meter {
     }
 
     pub(crate) fn release(&self, bytes: usize) {
-        debug_assert!(bytes <= self.held.get(), "only what was charged is released");
+        // Tests and fuzzers find a miscount. In production it must not fail a statement.
+        if cfg!(any(unoptimised, debug_assertions)) {
+            assert!(bytes <= self.held.get(), "only what was charged is released");
+        }
         self.held.set(self.held.get().saturating_sub(bytes));
         let spare = self.granted.get() - self.held.get();
         if spare > 2 * GRANULE {
