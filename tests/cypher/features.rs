@@ -96,12 +96,22 @@ fn update_plans(outcomes: &[Outcome]) {
     }
 }
 
-#[test]
-fn in_memory() {
+fn check_own_files(conditions: impl IntoIterator<Item = Conditions>) {
     let (files, _) = own_files();
-    for conditions in Conditions::ALL {
+    for conditions in conditions {
         assert_passed(&format!("{conditions:?}"), &run_in_memory(&files, conditions));
     }
+}
+
+#[test]
+fn in_memory() {
+    check_own_files(Conditions::EXTREMES);
+}
+
+#[test]
+#[ignore = "slow: .ci/full slow-tests"]
+fn in_memory_under_all_conditions() {
+    check_own_files(Conditions::ALL);
 }
 
 #[test]
@@ -119,13 +129,23 @@ fn plans() {
 
 #[test]
 fn tck() {
+    check_tck(&[Conditions::PLAIN, Conditions::PROJECTION]);
+}
+
+#[test]
+#[ignore = "slow: .ci/full slow-tests"]
+fn tck_on_all_projections() {
+    check_tck(&Conditions::PROJECTIONS);
+}
+
+fn check_tck(conditions: &[Conditions]) {
     let beside = Some(Path::new(ROOT).join("../shared/tck")).filter(|directory| directory.is_dir());
     let Some(directory) = env::var_os("TCK_DIR").map(PathBuf::from).or(beside) else {
         return announce(
             "SKIPPED: openCypher's TCK is not in ../shared/tck. Set TCK_DIR to a copy to run it.",
         );
     };
-    for conditions in [Conditions::PLAIN].into_iter().chain(Conditions::PROJECTIONS) {
+    for &conditions in conditions {
         let outcomes = run_in_memory(&files_below(&directory), conditions);
         assert_passed(&format!("TCK, {conditions:?}"), &outcomes);
         announce(&format!("TCK: {} scenarios passed", outcomes.len()));

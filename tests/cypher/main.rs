@@ -11,4 +11,5 @@ mod random;
 mod reachability;
 #[cfg(feature = "node")]
 mod search;
+mod statements;
 mod tck;

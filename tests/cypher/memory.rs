@@ -77,6 +77,8 @@ impl Conditions {
     ];
     pub(crate) const CLUSTER: Self =
         Self { estimates: Estimates::Exact, finds_any_value: true, is_spread: true, ..Self::PLAIN };
+    /// One plain source, one projection with indexes, and one cluster that misleads the planner.
+    pub(crate) const EXTREMES: [Self; 3] = [Self::PLAIN, Self::PROJECTION, Self::ALL[7]];
     pub(crate) const ALL: [Self; 9] = [
         Self::PROJECTIONS[0],
         Self::PROJECTIONS[1],

@@ -47,8 +47,18 @@ fn of_a_large_label() {
 
 #[test]
 fn of_patterns() {
+    assert_pages_of_patterns(&Conditions::EXTREMES);
+}
+
+#[test]
+#[ignore = "slow: .ci/full slow-tests"]
+fn of_patterns_under_all_conditions() {
+    assert_pages_of_patterns(&Conditions::ALL);
+}
+
+fn assert_pages_of_patterns(conditions: &[Conditions]) {
     assert_pages(
-        &Conditions::ALL,
+        conditions,
         &[&tickets(20), BLOCKS],
         &[
             "MATCH (a)-[r]->(b) RETURN *",

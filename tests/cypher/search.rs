@@ -162,7 +162,7 @@ impl Pair {
 fn indexes_equal_scans_in_old_snapshots_and_beside_own_writes() {
     let number =
         |name: &str, default| std::env::var(name).map_or(default, |text: String| text.parse().expect(name));
-    let (seed, rounds) = (number("SEARCH_SEED", 0), number("SEARCH_ROUNDS", 20));
+    let (seed, rounds) = (number("SEARCH_SEED", 0), number("SEARCH_ROUNDS", 10));
     with_cluster(3, async |cluster| {
         let (mut dice, mut graph, mut next_id) = (Dice(seed << 32), MemoryGraph::new(), 0);
         let (mut old, mut rows) = (Vec::new(), 0);

@@ -4,4 +4,5 @@ mod answers;
 mod client;
 mod members;
 mod replication;
+mod statements;
 mod transactions;

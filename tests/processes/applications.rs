@@ -9,7 +9,7 @@ use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, HandshakeError,
 
 use crate::{
     bolt::{BEGIN, COMMIT, Driver, RESET, map},
-    draining::bolt_address,
+    exclusive::draining::bolt_address,
     harness::{Cluster, WAIT_TIMEOUT, eventually},
 };
 

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use crate::{
     bolt::{Driver, bookmark_in},
-    draining::bolt_address,
+    exclusive::draining::bolt_address,
     history::{attempt, integer, now, rows, start, start_alone, text, wall_clock},
 };
 

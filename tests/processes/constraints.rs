@@ -12,8 +12,8 @@ use kotoba_db_cluster::{
 };
 
 use crate::{
+    exclusive::transfers::rows,
     harness::{Cluster, WAIT_TIMEOUT, eventually},
-    transfers::rows,
 };
 
 async fn run(client: &Client, statement: &str) -> Result<Vec<Vec<Value>>, ClusterError> {

@@ -73,25 +73,10 @@ enum Share {
     Exclusive { _guard: RwLockWriteGuard<'static, ()> },
 }
 
-/// Modules whose tests compare times or count elections, which another cluster's load would disturb.
-const EXCLUSIVE: [&str; 9] = [
-    "consistency",
-    "draining",
-    "gossip",
-    "kill_leader",
-    "paused_node",
-    "read_terms",
-    "sick_node",
-    "slow_snapshots",
-    "transfers",
-];
-
 impl Share {
     /// The test harness names each thread after its test.
     fn of_this_test() -> Self {
-        let thread = std::thread::current();
-        let module = thread.name().and_then(|test| test.split("::").next());
-        if module.is_some_and(|module| EXCLUSIVE.contains(&module)) {
+        if std::thread::current().name().is_some_and(|test| test.starts_with("exclusive::")) {
             Self::Exclusive { _guard: MACHINE.write().unwrap_or_else(PoisonError::into_inner) }
         } else {
             Self::Shared { _guard: MACHINE.read().unwrap_or_else(PoisonError::into_inner) }
@@ -99,18 +84,19 @@ impl Share {
     }
 }
 
-/// Polls until `check` succeeds; panics with its last reason when the time is up.
+/// Polls until `check` succeeds; panics with its last reason when the time is up. The pauses grow, because a check costs the nodes CPU
+/// time.
 pub(crate) async fn eventually<T>(
     what: &str,
     within: Duration,
     mut check: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {
-    let until = Instant::now() + within;
+    let began = Instant::now();
     loop {
         match check().await {
             Ok(value) => return value,
-            Err(reason) if Instant::now() >= until => panic!("no {what} within {within:?}: {reason}"),
-            Err(_) => sleep(POLL).await,
+            Err(reason) if began.elapsed() >= within => panic!("no {what} within {within:?}: {reason}"),
+            Err(_) => sleep((began.elapsed() / 4).clamp(2 * POLL, 10 * POLL)).await,
         }
     }
 }

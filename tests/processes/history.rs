@@ -166,7 +166,7 @@ fn apply(mirror: &mut BTreeMap<String, Value>, change: &Map) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_accidental_delete_is_read_past_and_reverted() {
     let (cluster, client) = start(4).await;
-    let nodes = if cfg!(debug_assertions) { 1_000 } else { 10_000 };
+    let nodes = if kotoba_db_cluster::query::IS_UNOPTIMISED { 1_000 } else { 10_000 };
     create_ring(&client, nodes).await;
     let (contents, before) = (rows(&client, CONTENTS).await, now(&client).await);
     rows(&client, "MATCH (n) DETACH DELETE n").await;

@@ -2,7 +2,7 @@
 //! `docs/internals/testing.md` has the rules for these tests.
 //!
 //! Every wait polls for what it waits for and has a deadline; no sleep decides a test. Clusters run side
-//! by side, except those of the modules in `harness::EXCLUSIVE`.
+//! by side, except those of the module `exclusive`.
 #![allow(clippy::disallowed_methods, reason = "tests of real processes live in real time")]
 #![allow(clippy::print_stderr, reason = "a failed test shows what its processes said")]
 
@@ -23,26 +23,23 @@ mod command;
 mod commits;
 mod committed_states;
 mod conflicts;
-mod consistency;
 mod constraints;
 mod damaged_log;
 mod databases;
 mod destruction;
 mod disk_budget;
-mod draining;
 mod effects;
 mod erasure;
 mod eventual_writes;
+mod exclusive;
 mod feed_bounds;
 mod file_modes;
 mod full_disk;
-mod gossip;
 mod harness;
 mod history;
 mod http;
 mod identity;
 mod imports;
-mod kill_leader;
 mod load;
 mod load_csv;
 mod long_statements;
@@ -54,11 +51,9 @@ mod moved_node;
 mod notifications;
 mod numeric_ids;
 mod page;
-mod paused_node;
 mod probes;
 mod projection;
 mod prompt;
-mod read_terms;
 mod rebuild;
 mod recover;
 mod reflection;
@@ -70,8 +65,6 @@ mod restored_history;
 mod retention;
 mod roles;
 mod search;
-mod sick_node;
-mod slow_snapshots;
 mod spread_leaders;
 mod spread_partitions;
 mod standalone;
@@ -80,7 +73,6 @@ mod supervised;
 mod tenants;
 mod texts;
 mod tie_breaker;
-mod transfers;
 mod tutorial;
 mod unknown_outcome;
 mod upgrade;

@@ -11,9 +11,9 @@ use futures_util::future::join_all;
 use crate::{
     archive::until,
     bolt::Driver,
+    exclusive::transfers::rows,
     harness::{Cluster, WAIT_TIMEOUT, eventually},
     history,
-    transfers::rows,
 };
 
 const PAGE: &str = include_str!("../../docs/reference/metrics.md");

@@ -2,7 +2,7 @@
 
 use crate::{
     bolt::{Driver, text},
-    draining::bolt_address,
+    exclusive::draining::bolt_address,
     harness::Cluster,
 };
 

@@ -19,7 +19,7 @@ use crate::{
     backup::restore,
     bolt::{BEGIN, COMMIT, Driver, RESET, map},
     command::run,
-    draining::bolt_address,
+    exclusive::draining::bolt_address,
     harness::{Cluster, WAIT_TIMEOUT, service},
     history::{integer, rows, start_alone, until_ok},
 };

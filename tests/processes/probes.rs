@@ -72,7 +72,7 @@ async fn partitions_without_a_leader_leave_the_other_nodes_ready() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_not_ready_until_it_has_its_replicas_back() {
     let mut cluster = Cluster::prepare(3, 1);
-    (0..3).for_each(|node| cluster.launch_with_settings(node, crate::slow_snapshots::SETTINGS));
+    (0..3).for_each(|node| cluster.launch_with_settings(node, crate::exclusive::slow_snapshots::SETTINGS));
     cluster.until_serving().await;
     cluster.kill(2);
     cluster.wipe(2);

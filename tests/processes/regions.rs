@@ -15,9 +15,9 @@ use kotoba_db_cluster::{
 use crate::{
     backup::restore,
     command::run,
+    exclusive::transfers::rows,
     harness::{Cluster, Group, WAIT_TIMEOUT, eventually, service},
     load::{count_to, counter_named, seq_of},
-    transfers::rows,
 };
 
 /// For a node that is stopped and opened several times.

@@ -16,7 +16,7 @@ use crate::{
     backup::restore,
     bolt::{BEGIN, Driver, RESET, map},
     command::run,
-    draining::bolt_address,
+    exclusive::draining::bolt_address,
     harness::{Cluster, Draws, WAIT_TIMEOUT, eventually, service},
     history::{attempt, integer, rows},
     member_authentication::{as_admin, launch_with_password},

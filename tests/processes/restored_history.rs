@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use crate::{
     bolt::{self, Driver, bookmark_in},
-    draining::bolt_address,
+    exclusive::draining::bolt_address,
     harness::WAIT_TIMEOUT,
     history::{attempt, integer, rows, start_alone, wall_clock},
 };

@@ -2,8 +2,8 @@
 
 use crate::{
     bolt::{Driver, bookmark_in},
-    draining::bolt_address,
     erasure::files_with,
+    exclusive::draining::bolt_address,
     harness::{WAIT_TIMEOUT, eventually},
     history::{integer, now, rows, start, start_alone, text, until_ok},
 };

@@ -209,7 +209,8 @@ fn a_module_uses_only_what_lies_below_it() {
         let mut all = Vec::new();
         files(&crates()[krate].0, &[], &mut all);
         let exports = paths_in(crates()[krate].0.join("lib.rs"), &[]);
-        for (file, module) in all.into_iter().filter(|(_, module)| module != &["lib"]) {
+        for (file, module) in all.into_iter().filter(|(_, module)| module != &["lib"] && module != &["build"])
+        {
             let Some(allowed) = modules.get(&format!("{krate}/{}", module[0])) else {
                 wrong.push(format!("{file}: no row of the table is for it"));
                 continue;

@@ -28,8 +28,7 @@ fn a_batch_too_small_for_rare_situations_passes() {
 
 #[test]
 fn a_failing_command_ends_with_its_reason_and_a_command_that_reproduces_it() {
-    let workspace = Workspace::new("failing");
-    for (behaviour, arguments, reason) in [
+    let cases = [
         ("", "run --short --seeds 0..2 --require locks-removed", "2 seeds never met: locks-removed"),
         ("", "run --engine madsim --seeds 0..200 --jobs 50", "200 seeds never met: connections-broken"),
         ("", "verify 0 --machine transactions --other echo", "differs in the other build"),
@@ -44,14 +43,22 @@ fn a_failing_command_ends_with_its_reason_and_a_command_that_reproduces_it() {
         ("nondeterminism", "verify 0 --engine madsim --machine transactions --upgrade", "seed 0 differs"),
         ("", "corpus --strict", "case.json could go stale unnoticed"),
         ("broken-build", "suite --engine madsim", "could not be built"),
-    ] {
+    ];
+    let check = |number: usize, (behaviour, arguments, reason): (&str, &str, &str)| {
+        let workspace = Workspace::new(&format!("failing-{number}"));
         let text = workspace.run(behaviour, &format!("$SIM {arguments}"), 1);
         let replay = last_line(&text).strip_prefix("  replay: ").unwrap_or_else(|| panic!("{text}"));
         let jobs = if replay.contains(" run ") { "--jobs 50" } else { "" };
         for text in [&text, &workspace.run(behaviour, &format!("{replay} {jobs}"), 1)] {
             assert!(text.lines().nth_back(1).is_some_and(|line| line.contains(reason)), "{text}");
         }
-    }
+    };
+    // The suites mostly wait for their budgets.
+    std::thread::scope(|scope| {
+        for (number, case) in cases.into_iter().enumerate() {
+            scope.spawn(move || check(number, case));
+        }
+    });
 }
 
 #[test]

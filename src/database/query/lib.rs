@@ -41,8 +41,6 @@ mod projection;
 pub mod search;
 mod statement;
 mod summary;
-#[cfg(test)]
-mod tests;
 mod transactions;
 
 #[doc(hidden)]

@@ -583,6 +583,3 @@ fn pace(replication: &ReplicationConfig) -> Pace {
         later: replication.status_check_interval,
     }
 }
-
-#[cfg(test)]
-mod tests;

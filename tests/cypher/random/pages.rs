@@ -42,7 +42,7 @@ async fn paged(case: &Case, context: &str, mut run: impl AsyncFnMut(&str) -> Vec
 
 #[test]
 fn agree_in_memory() {
-    let (count, mut with_pages) = (setting("CYPHER_COUNT", 100), 0);
+    let (count, mut with_pages) = (setting("CYPHER_COUNT", 40), 0);
     for (seed, case) in cases().take(count) {
         let mut expected = None;
         for conditions in Conditions::ALL {

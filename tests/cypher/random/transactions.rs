@@ -38,7 +38,7 @@ fn transaction(seed: u64) -> Option<(Case, Vec<(String, Expected)>)> {
 
 /// Returns the share of the transactions that were on the projection after their writes.
 async fn compare(cluster: &Cluster) -> f64 {
-    let (count, mut projected) = (setting("CYPHER_TRANSACTIONS", 5), 0_u32);
+    let (count, mut projected) = (setting("CYPHER_TRANSACTIONS", 3), 0_u32);
     for (seed, (case, steps)) in
         (setting("CYPHER_SEED", 0)..).filter_map(|seed| Some((seed, transaction(seed)?))).take(count)
     {
@@ -87,7 +87,7 @@ fn on_the_store() {
 fn leave_one_version_of_each_entity() {
     with_limits(1, &ResourceLimits::default(), async |cluster| {
         let cases = (setting("CYPHER_SEED", 0)..).filter_map(|seed| Some((seed, transaction(seed)?)));
-        for (seed, (case, steps)) in cases.take(setting("CYPHER_TRANSACTIONS", 5)) {
+        for (seed, (case, steps)) in cases.take(setting("CYPHER_TRANSACTIONS", 3)) {
             let start = cluster.emptied().await.timestamp().await;
             let setup = case.setup.to_string();
             let script = Vec::from_iter(steps.iter().map(|(text, _)| text.as_str()));

@@ -91,7 +91,7 @@ type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// What a node's services need for one database, once it is in a cluster.
 #[derive(Debug)]
 pub struct Serving {
-    pub(crate) router: Arc<Router>,
+    pub router: Arc<Router>,
     pub(crate) reads: Reads,
     pub(crate) verify: Arc<dyn VerifyViews>,
     /// It delivers to the default database only.

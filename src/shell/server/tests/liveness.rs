@@ -1,9 +1,20 @@
-use std::path::Path;
+//! A node whose threads have died fails its liveness probes.
 
+use std::{net::SocketAddr, path::Path, time::Duration};
+
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
+use kotoba_db_cluster_server::{
+    service::audit::Logs,
+    start::{NodeConfig, start},
+};
 use kotoba_node::{
-    handle::{Command, status::GroupFault},
+    handle::{Command, NodeHandle, status::GroupFault},
     launch::default_loader,
+};
+use kotoba_rpc::{
+    error::ErrorCode,
+    types::{MembershipConfig, ReplicationConfig, ResourceLimits, Tuning},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -15,8 +26,6 @@ use tonic::transport::Endpoint;
 use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
-
-use super::*;
 
 fn alone_in(directory: &Path) -> NodeConfig {
     NodeConfig {
@@ -41,7 +50,7 @@ fn alone_in(directory: &Path) -> NodeConfig {
         bolt: None,
         first_admin: None,
         archive: None,
-        logs: super::Logs::default(),
+        logs: Logs::default(),
         without_passwords: false,
         insecure: false,
     }

@@ -1,22 +1,10 @@
-//! Tests of statements that feature files (`tests/cypher`) cannot express.
+//! Tests of statements that feature files cannot express.
 
-use std::{
-    future::Future,
-    pin::pin,
-    task::{Context as Polling, Poll, Waker},
+use kotoba_db_cluster::query::{
+    Context, Cursor, Description, Error, Map, MemoryGraph, Phase, Statement, Summary, Value, show,
 };
 
-use super::{Context, Cursor, Error, Map, MemoryGraph, Phase, Statement, Summary, Value};
-
-/// Runs a future that yields but never waits.
-pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let mut future = pin!(future);
-    loop {
-        if let Poll::Ready(value) = future.as_mut().poll(&mut Polling::from_waker(Waker::noop())) {
-            return value;
-        }
-    }
-}
+use crate::memory::block_on;
 
 fn begin<'g>(
     graph: &'g mut MemoryGraph,
@@ -69,13 +57,12 @@ fn indexes_are_used() {
     ] {
         let (rows, summary) = run(&mut graph, &format!("PROFILE {text}")).unwrap();
         let mut found: Vec<_> = rows.into_iter().map(|mut row| row.remove(0)).collect();
-        found.sort_by(crate::model::compare::order);
+        found.sort_by_key(show);
         let names: Vec<_> = names.into_iter().map(|name| Value::String(name.into())).collect();
         assert_eq!(found, names, "{text}");
         let plan = summary.plan.unwrap();
-        let is_used = |step: &super::Description| {
-            step.operator.ends_with("IndexSeek") && step.arguments().ends_with(index)
-        };
+        let is_used =
+            |step: &Description| step.operator.ends_with("IndexSeek") && step.arguments().ends_with(index);
         assert!(plan.iter().any(is_used), "{text}: {plan:?}");
     }
 }
