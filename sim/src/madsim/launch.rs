@@ -65,7 +65,7 @@ pub enum Build {
     /// Fast.
     #[default]
     Release,
-    /// With debug assertions, and without optimisations.
+    /// With overflow checks, and without optimisations.
     Debug,
 }
 
@@ -94,11 +94,11 @@ pub(crate) fn workspace() -> PathBuf {
     Path::new(&manifest).parent().map_or_else(PathBuf::new, Path::to_owned)
 }
 
-/// Cargo's options for the profile. Level 2 takes two fifths longer to build than level 1, and seeds take a third less time.
+/// Cargo's options for the profile. Level 2 takes about twice as long to build as level "s", and seeds run faster.
 /// A CI host runs too few to gain from that, or from optimising [`LARGEST`].
 fn profile_options() -> Vec<String> {
     let (level, largest) = match env::var_os("CI") {
-        Some(_) => ("opt-level=1", &LARGEST[..]),
+        Some(_) => ("opt-level=\"s\"", &LARGEST[..]),
         None => ("opt-level=2", &[][..]),
     };
     let settings = [level, "debug=false", "lto=\"off\""].map(str::to_owned).into_iter();
