@@ -22,9 +22,9 @@ def run(program, address, *words, code=0):
     return done.stderr if code else done.stdout
 
 
-def export(address, *flags):
-    # Earlier releases cannot export a snapshot. Nothing is written meanwhile.
-    return sorted(run(TODAY, address, "export", "--consistency=eventual", *flags).splitlines())
+def export(program, address, *flags):
+    """`program` is the one that the cluster runs, because today's client does not support these releases' nodes."""
+    return sorted(run(program, address, "export", *flags).splitlines())
 
 
 @contextlib.contextmanager
@@ -43,15 +43,15 @@ def cluster(program, count, offset=0, backup=None):
 
 
 def fill(client, address, directory):
-    (directory / "edges.txt").write_text("".join(f"{n} {n * n % 50}\n" for n in range(50)))
-    run(client, address, "import", directory / "edges.txt")
+    (directory / "graph.jsonl").write_bytes(subprocess.check_output([client, "generate", "--nodes=50", "--edges=50"]))
+    run(client, address, "import", directory / "graph.jsonl")
 
 
 def round_trip(client, address, backup):
     run(client, address, "backup", backup)
     for program in client, TODAY:
         with cluster(program, 1, offset=4, backup=backup) as (restored, _):
-            assert export(restored) == export(address) != [], (client, program)
+            assert export(program, restored) == export(client, address) != [], (client, program)
             run(program, restored, "node", "create", "after=restore")
             run(program, restored, "verify")
 
@@ -69,5 +69,5 @@ for count in 1, 3:
             round_trip(server, address, directory / "own")
             with cluster(TODAY, 1, offset=4) as (running, _):
                 run(TODAY, running, "load", directory / "own", "loaded", "--partitions=3")
-                assert export(running, "--database=loaded") == export(address), server
+                assert export(TODAY, running, "--database=loaded") == export(server, address), server
     print(f"{count} nodes: passed")
