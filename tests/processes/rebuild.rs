@@ -99,7 +99,12 @@ async fn a_rebuild_waits_for_a_full_disk_and_says_so() {
     cluster.until_logged(2, "KDB-0025").await;
     cluster.kill(3);
     until_warned(&cluster, "wait for room on the disk of node n3").await;
-    assert_eq!(cluster.member(&["list"]).await.success().json()["members"][2]["voters"], before[2]);
+    // It may have fewer: if its restart has outlasted `rebuild_after`, its own replicas were rebuilt elsewhere.
+    let voters = cluster.member(&["list"]).await.success().json()["members"][2]["voters"].as_u64().unwrap();
+    assert!(
+        before[2].as_u64().is_some_and(|before| voters <= before && before < 8),
+        "{voters} after {before:?}"
+    );
     until_ok(&cluster.client(WAIT_TIMEOUT).await, "MATCH (n) RETURN sum(n.i)").await;
 
     assert_eq!(cluster.terminate(2).await, 0);
