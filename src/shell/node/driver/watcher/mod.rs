@@ -9,7 +9,8 @@ mod simulated;
 pub(crate) use self::production::*;
 #[cfg(madsim)]
 pub(crate) use self::simulated::{
-    AT_START, applied, completed, done, forgets, given, loses, recovered, set, submitted, wants, wrote,
+    AT_START, applied, completed, input, input_handled, output, recovered, removing_logs, should_drop,
+    state_changed, submitted, write_queued,
 };
 #[cfg(madsim)]
 pub use self::simulated::{DriverEvent, Watcher, install};
