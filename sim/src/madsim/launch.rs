@@ -94,7 +94,7 @@ pub(crate) fn workspace() -> PathBuf {
     Path::new(&manifest).parent().map_or_else(PathBuf::new, Path::to_owned)
 }
 
-/// Cargo's options for the profile. Level 2 takes about twice as long to build as level "s", and seeds run faster.
+/// Cargo's options for the profile. Level 2 takes longer to build than level "s", and runs seeds faster.
 /// A CI host runs too few to gain from that, or from optimising [`LARGEST`].
 fn profile_options() -> Vec<String> {
     let (level, largest) = match env::var_os("CI") {

@@ -378,7 +378,7 @@ impl Client {
             }
             let pause = backoff.next_pause();
             let too_late = began.elapsed() + pause >= self.shared.options.deadline;
-            if too_late || retry.is_denied_everywhere(self.routes().addresses().len()) {
+            if too_late || retry.is_denial_final(self.routes().addresses().len()) {
                 let request = RequestName { client_id: &request.client_id, request_id: request.request_id };
                 return Err(retry.give_up(began.elapsed(), &request));
             }
@@ -450,7 +450,7 @@ impl Client {
             self.avoid(&address);
             let pause = backoff.next_pause();
             let too_late = began.elapsed() + pause >= self.shared.options.deadline;
-            if too_late || retry.is_denied_everywhere(self.routes().addresses().len()) {
+            if too_late || retry.is_denial_final(self.routes().addresses().len()) {
                 return Err(match call_kind {
                     CallKind::Read => failure::read_deadline_error(retry.into_last(), began.elapsed()),
                     CallKind::Write => failure::write_deadline_error(retry, began.elapsed()),

@@ -63,7 +63,7 @@ impl Client {
                 settled => return settled,
             };
             retry.record_failure(error.clone());
-            if began.elapsed() >= time_limit || retry.is_denied_everywhere(self.routes().addresses().len()) {
+            if began.elapsed() >= time_limit || retry.is_denial_final(self.routes().addresses().len()) {
                 return Err(retry.into_last().unwrap_or(error));
             }
             self.avoid(&address);

@@ -116,7 +116,7 @@ impl RetryState {
     }
 
     /// Whether retrying is pointless, because each of the `nodes` was tried several times, and most attempts were denied.
-    pub(super) const fn is_denied_everywhere(&self, nodes: usize) -> bool {
+    pub(super) const fn is_denial_final(&self, nodes: usize) -> bool {
         self.denials >= 3 * nodes && self.is_mostly_denied()
     }
 
@@ -198,9 +198,9 @@ mod tests {
         for _ in 0..5 {
             retry.record_failure(tls());
         }
-        assert!(!retry.is_denied_everywhere(2));
+        assert!(!retry.is_denial_final(2));
         retry.record_failure(tls());
-        assert!(retry.is_denied_everywhere(2));
+        assert!(retry.is_denial_final(2));
         assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST), tls());
     }
 
@@ -213,7 +213,7 @@ mod tests {
         {
             let mut retry = RetryState::default();
             round.iter().cycle().take(30).for_each(|error| retry.record_failure((*error).clone()));
-            assert_eq!(retry.is_denied_everywhere(3), code == denied.code());
+            assert_eq!(retry.is_denial_final(3), code == denied.code());
             assert_eq!(retry.give_up(Duration::from_secs(1), &REQUEST).code(), code);
         }
     }

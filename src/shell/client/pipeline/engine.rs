@@ -224,7 +224,7 @@ impl Engine {
             let Some(flight) = self.window.flight(id) else { continue };
             flight.retry.record_failure(error.clone());
             flight.stage = Stage::Waiting { until: now };
-            if is_denied && flight.retry.is_denied_everywhere(nodes) {
+            if is_denied && flight.retry.is_denial_final(nodes) {
                 self.give_up(id, now);
             } else {
                 self.send(id, now);
