@@ -1,8 +1,9 @@
 //! A node's identity is its data directory, so it can restart at another address.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
 use kotoba_db_cluster::client::v1;
+use tokio::time::sleep;
 
 use crate::{
     command::run,
@@ -39,6 +40,26 @@ async fn a_node_may_be_started_at_another_address() {
     until_known(&cluster).await;
     cluster.command(&["node", "get", &cid]).await.success();
     cluster.check_digests().await;
+    cluster.finish();
+}
+
+/// The lagging node learns the others' addresses only from a snapshot, and cannot register its own before that.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_needs_a_snapshot_may_move_together_with_the_others() {
+    const COMPACTING: &str = "[raft]\nkeep_bytes = 0\n[store]\npersist_interval = \"100ms\"\n";
+    let mut cluster = Cluster::prepare(3, 1);
+    (0..3).for_each(|node| cluster.launch_with_settings(node, COMPACTING));
+    cluster.until_serving().await;
+    for node in 0..3 {
+        cluster.kill(node);
+        cluster.nodes[node].address = free_address();
+    }
+    (0..2).for_each(|node| cluster.launch_with_settings(node, COMPACTING));
+    cluster.until_serving().await;
+    // Time for both nodes to register their addresses, and to compact those entries.
+    sleep(Duration::from_secs(2)).await;
+    cluster.launch_with_settings(2, COMPACTING);
+    until_known(&cluster).await;
     cluster.finish();
 }
 

@@ -174,6 +174,13 @@ struct Member {
 }
 
 impl Member {
+    /// The address that it gave on its open stream, or else the registered one. A member that has moved may need a snapshot of the meta
+    /// group before it can find the leader that registers its new address.
+    fn current_address(&self) -> String {
+        let stated = self.proof.locked().0.clone();
+        if self.queue.is_connected() && !stated.is_empty() { stated } else { self.record.address.clone() }
+    }
+
     /// Resolves when the member has left, or this node stops.
     fn dropped(&self) -> impl Future<Output = ()> + use<> {
         let mut relay = self.relay.subscribe();
@@ -452,7 +459,7 @@ impl Peers {
     }
 
     fn address_of(&self, peer: PeerId) -> Option<String> {
-        self.member_of(peer).map(|member| member.record.address.clone())
+        self.member_of(peer).map(|member| member.current_address())
     }
 
     /// The tunnel to the member at an address, if it has one.

@@ -102,7 +102,7 @@ impl RelayService for PeerServer {
         let permit = Arc::clone(&peers.0.tunnels).try_acquire_owned();
         let permit =
             permit.map_err(|_| Status::resource_exhausted("this node relays too many connections"))?;
-        let address = &target.record.address;
+        let address = &target.current_address();
         let socket = timeout(peers.0.config.network.connect_timeout, net::connect_plain(address)).await;
         let socket = socket.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let socket = socket.map_err(|error| Status::unavailable(format!("{address}: {error}")))?;
