@@ -75,6 +75,17 @@ pub enum Event {
     Silent(PeerId, bool),
     /// A follower has lacked a committed entry, or this replica has not applied one, for `alarm_after` (`true`); or the alarm has ended.
     Lagging(GroupId, ReplicaId, bool),
+    /// A service's new replica takes no part in its group until these founders respond, or a leader admits it.
+    AwaitingAdmission(GroupId, Vec<ReplicaId>),
+    /// A service's group has removed this member, whose requests now fail at once.
+    Removed(GroupId),
+    /// A service's replicas have different replies or digests at this index. If a majority agrees, the others are named: they serve no
+    /// reads and do not lead. Otherwise all keep serving.
+    Diverged(GroupId, Index, Vec<ReplicaId>),
+    /// A service's group now runs this version of the state machine.
+    Upgraded(GroupId, u32),
+    /// This member lacks this version of the state machine, which its group runs. It votes, but applies nothing and does not lead.
+    VersionMissing(GroupId, u32),
 }
 
 impl fmt::Display for Event {
@@ -102,8 +113,38 @@ impl fmt::Display for Event {
             Self::Lagging(group, id, false) => {
                 write!(f, "{group}: the lag alarm for member {} has ended", id.0)
             }
+            Self::AwaitingAdmission(group, founders) if founders.is_empty() => {
+                write!(f, "{group}: this member has no data, and waits until a leader admits it")
+            }
+            Self::AwaitingAdmission(group, founders) => write!(
+                f,
+                "{group}: this member has no data, and waits for a leader or for the founders {:?}; next: start them",
+                numbers(founders)
+            ),
+            Self::Removed(group) => write!(f, "{group}: this member was removed; next: stop it"),
+            Self::Diverged(group, index, members) if members.is_empty() => write!(
+                f,
+                "{group}: the replicas differ at entry {}, and no majority agrees; next: find out what is not deterministic",
+                index.0
+            ),
+            Self::Diverged(group, index, members) => write!(
+                f,
+                "{group}: the members {:?} differ from the majority at entry {}, so they serve no reads and do not lead; next: find \
+                 the cause, and restart them with empty directories",
+                numbers(members),
+                index.0
+            ),
+            Self::Upgraded(group, version) => write!(f, "{group}: the state machine's version is {version}"),
+            Self::VersionMissing(group, version) => write!(
+                f,
+                "{group}: this member lacks version {version} of the state machine, and has paused; next: run a program that has it"
+            ),
         }
     }
+}
+
+fn numbers(members: &[ReplicaId]) -> Vec<u64> {
+    members.iter().map(|id| id.0).collect()
 }
 
 impl<M: StateMachine, T, To: fmt::Debug> fmt::Debug for Action<M, T, To> {

@@ -40,6 +40,12 @@ impl<M: StateMachine> ApplyTask<M> {
         self.end(result.map(|()| replies))
     }
 
+    /// The group whose commands these are.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
     /// The state machine and its commands, so that you can apply them yourself, also in `async` code. Then call [`finish`](Self::finish).
     pub fn parts(&mut self) -> (&mut M, &[(Position, Bytes)]) {
         (&mut self.machine, &self.commands)

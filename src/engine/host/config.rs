@@ -3,13 +3,21 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use kotoba_base::limits::MEMBERS_MAX;
 use kotoba_consensus::{
     multiraft::Routes,
     raft::{GroupId, Limits, ReplicaId, Timing},
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::StartError;
+use super::{PACKET_BYTES_MAX, StartError};
+
+/// The smallest packet limit: the datagram that QUIC requires every network path to carry.
+const PACKET_BYTES_MIN: usize = 1200;
+/// The most bytes that a packet needs besides its payload and a configuration.
+const PACKET_HEADER_BYTES: usize = 200;
+/// The most bytes of the configuration that accompanies each chunk of a snapshot.
+const CONFIGURATION_BYTES: usize = 9 * MEMBERS_MAX;
 
 /// Identifies a cluster. Directories and packets of another cluster are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -33,6 +41,8 @@ pub struct Config {
     pub timing: Timing,
     /// Flow control.
     pub limits: Limits,
+    /// No packet is larger than this, and a command that would not fit into one is refused. At least 1,200. Default: 40 MiB.
+    pub packet_bytes: usize,
     /// Seeds the election timeouts. Any value works: the replica id is mixed in.
     pub seed: u64,
     /// A request that has no result after this time fails. Default: 10 s.
@@ -77,6 +87,7 @@ impl Config {
             cluster: ClusterId::named(cluster),
             timing: Timing::default(),
             limits: Limits::default(),
+            packet_bytes: PACKET_BYTES_MAX,
             seed: 0,
             request_timeout: Duration::from_secs(10),
             catch_up_timeout: Duration::from_secs(600),
@@ -88,6 +99,26 @@ impl Config {
             apply_mode: ApplyMode::Inline,
             alarm_after: None,
         }
+    }
+
+    /// The most payload bytes of one packet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn payload_bytes(&self) -> usize {
+        self.packet_bytes.saturating_sub(PACKET_HEADER_BYTES)
+    }
+
+    /// The size of the largest command.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn command_bytes(&self) -> u64 {
+        self.limits.uncommitted_bytes.min(self.payload_bytes() as u64)
+    }
+
+    /// The core's limits, with snapshot chunks that fit into a packet.
+    pub(super) fn core_limits(&self) -> Limits {
+        let fitting = self.payload_bytes().saturating_sub(CONFIGURATION_BYTES) as u64;
+        Limits { snapshot_chunk_bytes: self.limits.snapshot_chunk_bytes.min(fitting), ..self.limits }
     }
 
     pub(super) fn seed_of(&self, group: GroupId) -> u64 {
@@ -104,6 +135,10 @@ impl Config {
             (
                 self.alarm_after.is_none_or(|limit| limit > timing.heartbeat),
                 "alarm_after must be longer than timing.heartbeat",
+            ),
+            (
+                (PACKET_BYTES_MIN..=PACKET_BYTES_MAX).contains(&self.packet_bytes),
+                "packet_bytes must be between 1,200 and its default",
             ),
             (self.apply_batch > 0, "apply_batch must not be zero"),
             (
@@ -130,8 +165,8 @@ impl Config {
 
 /// How a replica starts if its storage is empty. If it has stored data, all three variants resume from that.
 ///
-/// A replica whose storage was lost has forgotten its votes and acknowledgements. It must [`Join`](Self::Join) under a new
-/// id; [`Resume`](Self::Resume) guards against starting it under the old one.
+/// A replica whose storage was lost has forgotten its votes and acknowledgements. A service readmits it safely. On a plain host it must
+/// [`Join`](Self::Join) under a new id, and [`Resume`](Self::Resume) guards against starting it under the old one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// Creates a new group with these voters. All of them must pass the same list and the same initial state.

@@ -21,11 +21,12 @@ pub enum RequestError {
     NotLeader(Option<ReplicaId>),
     /// Too many requests are in flight, or leadership is being transferred. Retry after a pause.
     Busy,
-    /// The command exceeds [`Limits::uncommitted_bytes`](kotoba_consensus::raft::Limits::uncommitted_bytes).
+    /// The command exceeds [`Limits::uncommitted_bytes`](kotoba_consensus::raft::Limits::uncommitted_bytes), or does not fit
+    /// into a [packet](crate::Config::packet_bytes).
     TooLarge,
     /// The membership change is not possible now.
     Membership(ReconfigurationRefusal),
-    /// Leadership cannot be transferred: the target is not another voter, or no other voter has caught up.
+    /// Leadership cannot be transferred: the target is not another voter or does not respond, or no other voter has caught up.
     NoSuccessor,
     /// The replica is stopped or absent, or a read timed out. Retry at another member.
     Unavailable,
@@ -40,9 +41,11 @@ impl fmt::Display for RequestError {
             Self::NotLeader(Some(leader)) => write!(f, "not the leader; retry at member {}", leader.0),
             Self::NotLeader(None) => f.write_str("no leader is known; retry after a pause"),
             Self::Busy => f.write_str("busy; retry after a pause"),
-            Self::TooLarge => f.write_str("the command exceeds limits.uncommitted_bytes; split it"),
+            Self::TooLarge => {
+                f.write_str("the command exceeds limits.uncommitted_bytes or packet_bytes; split it")
+            }
             Self::Membership(refusal) => write!(f, "the membership change is refused: {refusal}"),
-            Self::NoSuccessor => f.write_str("no such voter can take over the leadership"),
+            Self::NoSuccessor => f.write_str("no such voter responds and can take over the leadership"),
             Self::Unavailable => f.write_str("this replica is unavailable; retry at another member"),
             Self::Unknown => f.write_str("unknown outcome: the request may or may not take effect"),
         }

@@ -23,6 +23,8 @@ pub mod engine;
 mod envelope;
 mod error;
 #[doc(hidden)]
+pub mod export;
+#[doc(hidden)]
 pub mod lag;
 mod machine;
 mod member;
@@ -31,6 +33,7 @@ mod pacing;
 #[doc(hidden)]
 pub mod replicas;
 mod scheduler;
+mod split;
 mod storage;
 mod survivor;
 

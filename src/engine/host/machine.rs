@@ -52,7 +52,7 @@ pub trait StateMachine {
         None
     }
 
-    /// Applies several commands, and pushes one reply for each. Override it to use one storage transaction.
+    /// Applies one or more commands, and pushes one reply for each. Override it to use one storage transaction.
     ///
     /// # Errors
     /// If the machine's own storage fails. The replica then stops.

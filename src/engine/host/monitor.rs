@@ -70,6 +70,11 @@ impl Monitor {
         }
     }
 
+    /// The time since a peer's last packet, if one has arrived.
+    pub(crate) fn silence(&self, peer: PeerId, now: Instant) -> Option<Duration> {
+        self.heard.get(&peer).map(|heard| now.since(*heard))
+    }
+
     pub(crate) fn sample(&mut self, node: &Node, now: Instant) {
         let Some(limit) = self.alarm_after else { return };
         self.due = Some(now + limit / SAMPLES_PER_ALARM);
@@ -107,7 +112,7 @@ impl Monitor {
     pub(crate) fn metrics(&self, node: &Node, id: GroupId, now: Instant) -> Option<GroupMetrics> {
         let replica = node.replica(id)?;
         let status = replica.status();
-        let silence = |member| Some(now.since(*self.heard.get(&node.peer_of(id, member)?)?));
+        let silence = |member| self.silence(node.peer_of(id, member)?, now);
         let lag = |index| {
             self.alarm_after
                 .map(|_| self.commits.get(&id).map_or(Duration::ZERO, |history| history.lag(now, index)))

@@ -10,16 +10,19 @@ use core::{fmt, mem, time::Duration};
 use bytes::Bytes;
 use kotoba_consensus::{
     multiraft::{NodeInput, Routes},
-    raft::{ConfigurationChange, GroupId, Instant, Now, PeerId, ReadMode, Replica, ReplicaId, Restored},
+    raft::{
+        ConfigurationChange, GroupId, Index, Instant, Now, PeerId, ReadMode, Replica, ReplicaId, Restored,
+    },
 };
 use kotoba_storage::disk::AppendDisk;
 
 use super::{
     Action, ApplyCompletion, ApplyTask, Completion, Config, Disks, Event, GroupConfig, GroupMetrics,
-    PacketError, ReplicaError, Start, StartError, StateMachine, Storage, Task,
+    PacketError, ReplicaError, RequestError, Start, StartError, StateMachine, Storage, Task,
     engine::{self, Effect, Engine, Envelope, Step},
     monitor::Monitor,
     pacing::Pacer,
+    split::split,
 };
 
 /// The work budget of one round of polls, plus a few items for each that was queued when the round began. Control then returns to the
@@ -55,7 +58,9 @@ enum Work<M: StateMachine, T> {
     Completion(Completion<M>),
     Applied(Box<ApplyCompletion<M>>),
     Propose(GroupId, Batch<T>),
+    Oversized(T),
     Read(GroupId, M::Query, ReadMode, T),
+    ReadLocal(GroupId, M::Query, Index, T),
     Reconfigure(GroupId, ConfigurationChange, T),
     AddVoter(GroupId, ReplicaId, T),
     Transfer(GroupId, Option<ReplicaId>, T),
@@ -146,9 +151,12 @@ impl<M: StateMachine, T> Host<M, T> {
 
     /// Proposes a command.
     pub fn propose(&mut self, group: GroupId, command: impl Into<Bytes>, tag: T) {
-        let (command, limits) = (command.into(), &self.engine.config().limits);
+        let (command, config) = (command.into(), self.engine.config());
+        let (bytes, limits) = (command.len() as u64, &config.limits);
+        if bytes > config.payload_bytes() as u64 {
+            return self.work.push_back(Work::Oversized(tag));
+        }
         let batch = self.batches.entry(group).or_default();
-        let bytes = command.len() as u64;
         let is_full = batch.commands.len() as u64 == limits.append_entries
             || batch.bytes + bytes > limits.append_bytes.min(limits.uncommitted_bytes);
         if is_full && !batch.commands.is_empty() {
@@ -162,6 +170,11 @@ impl<M: StateMachine, T> Host<M, T> {
     /// Starts a linearizable read.
     pub fn read(&mut self, group: GroupId, query: M::Query, mode: ReadMode, tag: T) {
         self.work.push_back(Work::Read(group, query, mode, tag));
+    }
+
+    /// Reads the local state as soon as it has applied `index`, without contacting the leader.
+    pub fn read_local(&mut self, group: GroupId, query: M::Query, index: Index, tag: T) {
+        self.work.push_back(Work::ReadLocal(group, query, index, tag));
     }
 
     /// Adds a voter.
@@ -246,10 +259,13 @@ impl<M: StateMachine, T> Host<M, T> {
         loop {
             match self.engine.next_effect() {
                 Some(Effect::Action(action)) => return Some(action),
-                Some(Effect::Send(envelope)) => {
-                    let packet = envelope.encode(self.engine.config().cluster);
-                    return Some(Action::Send { to: envelope.to, packet });
-                }
+                Some(Effect::Send(envelope)) => match split(&envelope.content, self.engine.config()) {
+                    Some(parts) => self.engine.send_next(envelope.to, parts),
+                    None => {
+                        let packet = envelope.encode(self.engine.config().cluster);
+                        return Some(Action::Send { to: envelope.to, packet });
+                    }
+                },
                 Some(Effect::Step(step)) => self.work.push_back(Work::Step(step)),
                 Some(Effect::Timer(at, step)) => self.timers.entry(at).or_default().push(*step),
                 None if self.advance(now) => {}
@@ -298,8 +314,23 @@ impl<M: StateMachine, T> Host<M, T> {
         self.engine.group(group)?.machine()
     }
 
+    /// The engine, for the extensions that a service uses.
+    #[doc(hidden)]
+    pub fn engine(&mut self) -> &mut Engine<M, T> {
+        &mut self.engine
+    }
+
     pub(super) fn has_work(&self) -> bool {
         !self.work.is_empty() || !self.batches.is_empty() || !self.pacer.postponed.is_empty()
+    }
+
+    /// Whether this peer leads, and a follower has not responded for an election timeout. A transfer to it would only pause the writes.
+    /// A hibernating follower sends no replies, but its peer sends heartbeats.
+    fn is_silent(&self, now: Now, group: GroupId, member: ReplicaId) -> bool {
+        let (node, limit) = (self.engine.node(), self.engine.config().timing.election);
+        let replica = node.replica(group).and_then(|own| own.time_since_response(now, member));
+        let peer = node.peer_of(group, member).and_then(|peer| self.monitor.silence(peer, now.monotonic));
+        replica.is_some_and(|silence| silence >= limit) && peer.is_none_or(|silence| silence >= limit)
     }
 
     fn close_batches(&mut self) {
@@ -378,6 +409,13 @@ impl<M: StateMachine, T> Host<M, T> {
             }
             Work::Read(group, query, mode, tag) => return self.engine.read(now, group, (query, mode), tag),
             Work::Reconfigure(group, change, tag) => return self.engine.reconfigure(group, change, tag),
+            Work::Oversized(tag) => self.engine.refuse(tag, RequestError::TooLarge),
+            Work::ReadLocal(group, query, index, tag) => {
+                self.engine.read_local(now, group, (query, index), tag)
+            }
+            Work::Transfer(group, Some(to), tag) if self.is_silent(now, group, to) => {
+                self.engine.refuse_change(tag, RequestError::NoSuccessor);
+            }
             Work::Transfer(group, to, tag) => return self.engine.transfer(group, to, tag),
             Work::ShutDown => self.engine.shut_down(),
             Work::AddVoter(group, replica, tag) => self.engine.add_voter(now, group, replica, tag),

@@ -11,7 +11,7 @@ use kotoba_consensus::raft::{
     BootEpoch, Configuration, GroupId, HardState, Index, PeerId, Position, ReplicaId, Restored, SnapshotMeta,
 };
 use kotoba_storage::{
-    disk::AppendDisk,
+    disk::{AppendDisk, DiskError},
     wal::{EntryKind, GatherError, GroupWrite, LogIndex, LogReader, Recovery, WalWriter},
 };
 
@@ -19,7 +19,7 @@ use crate::{
     Config, Disks, ReplicaError, StartError,
     engine::open_disks,
     replicas::configurations,
-    storage::{Checkpoints, FileName, INCOMPLETE, Listing, replace_file},
+    storage::{Attachment, Checkpoints, FileName, INCOMPLETE, Listing, replace_file},
 };
 
 /// Bytes of entries that are copied at a time.
@@ -118,6 +118,13 @@ impl<D: AppendDisk> Survivor<D> {
             // Boot epochs are never zero, so no later file gets this name.
             let name = FileName { group: id, boot: BootEpoch(0), serial: 0 };
             file.copy(&self.snapshots, snapshots, name, config.cluster).map_err(StartError::Disk)?;
+        }
+        let attachment = Attachment::file_name(id);
+        match self.snapshots.read_file(&attachment) {
+            Err(DiskError::NotFound) => {}
+            bytes => {
+                bytes.and_then(|it| replace_file(snapshots, &attachment, &it)).map_err(StartError::Disk)?
+            }
         }
         let position = checkpoint.map_or(log.start.position, |file| file.position);
         let first = Restored {

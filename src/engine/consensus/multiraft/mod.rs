@@ -19,7 +19,8 @@ use alloc::{
 use core::time::Duration;
 
 use crate::raft::{
-    Body, GroupId, GroupMap, Input, Instant, Message, Now, Output, PeerId, Replica, ReplicaId, WriteToken,
+    Body, GroupId, GroupMap, Input, Instant, Message, Now, Output, PeerId, Position, Replica, ReplicaId,
+    WriteToken,
 };
 use grace::Grace;
 use pulse::{Heard, Pulses};
@@ -170,6 +171,11 @@ impl Node {
         for (_, entry) in self.groups.iter_mut() {
             entry.replica.set_election_delay(election_delay);
         }
+    }
+
+    /// [`Replica::set_floor`] for a group's replica.
+    pub fn set_floor(&mut self, now: Now, group: GroupId, floor: Position) {
+        self.advance(group, |replica| replica.set_floor(now, floor));
     }
 
     /// This node's replica of a group.

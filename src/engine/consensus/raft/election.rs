@@ -183,7 +183,8 @@ impl Replica {
         let is_up_to_date = request.last.is_up_to_date_with(self.log.last());
         self.needed_as_candidate |= !is_up_to_date && !self.configuration().is_voter(self.settings.id);
         let damaged = self.damaged && !mutant!(DamagedReplicaVotes);
-        if can_vote && is_up_to_date && !damaged { Vote::Granted } else { Vote::Refused }
+        let is_granted = can_vote && is_up_to_date && !damaged && self.reaches_floor(request.last);
+        if is_granted { Vote::Granted } else { Vote::Refused }
     }
 
     fn grant_vote(&mut self, now: Now, to: ReplicaId) {

@@ -6,8 +6,8 @@ use kotoba_base::limits;
 /// Limits on a replica's messages, queues and windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// Payload bytes of one append message. A message may exceed this: a larger entry is sent alone, and consecutive entries of up
-    /// to 64 KiB in total may be sent together.
+    /// Payload bytes of one append message. A larger entry is sent alone. The core also sends consecutive entries of up to 64 KiB
+    /// in total together, and a `Host` splits such a message.
     pub append_bytes: u64,
     /// Entries of one append message and of one proposal; at least one.
     pub append_entries: u64,

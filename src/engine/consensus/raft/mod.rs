@@ -90,6 +90,7 @@
 //! | `transfer` | leadership transfer |
 //! | `hibernation` | quiescing idle groups |
 //! | `repair` | refetching corrupt entries |
+//! | `floor` | rejoining after the loss of a disk |
 //! | `witness` | voters that store no payloads |
 //! | `limits` | flow control limits |
 //! | `invariants` | the safety assertions |
@@ -105,6 +106,7 @@ mod contract;
 mod delegate;
 mod durability;
 mod election;
+mod floor;
 mod follow;
 mod group_map;
 mod hibernation;

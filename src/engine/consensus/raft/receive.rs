@@ -28,6 +28,9 @@ impl Replica {
             self.counters.hostile += 1;
             return;
         }
+        if self.is_below_floor(term) {
+            return;
+        }
         let term_max = Term(self.term().0.saturating_add(TERMS_MISSED_MAX));
         if term > term_max {
             self.counters.hostile += 1;

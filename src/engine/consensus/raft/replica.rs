@@ -224,6 +224,8 @@ pub struct Replica {
     pub(super) applied: Index,
     pub(super) disk_full: bool,
     pub(super) damaged: bool,
+    /// See [`Replica::set_floor`].
+    pub(super) floor: Option<Position>,
     /// Recovery has moved the start of the log past a damaged entry, and the embedder has not been told.
     pub(super) purge_pending: bool,
     /// This replica is not a voter in its own configuration, but a candidate with a less up-to-date log has requested its vote, and
@@ -291,6 +293,7 @@ impl Replica {
             applied,
             disk_full: false,
             damaged: restored.damaged,
+            floor: None,
             purge_pending: false,
             needed_as_candidate: false,
             draws: 0,
@@ -549,7 +552,11 @@ impl Replica {
     pub(super) fn may_campaign(&self) -> bool {
         let repairing = self.durability.repair().is_some() && !mutant!(CampaignWithLostEntries);
         let disk_full = self.disk_full && !mutant!(CampaignWithFullDisk);
-        !self.damaged && !repairing && !disk_full && self.may_be_needed()
+        !self.damaged
+            && !repairing
+            && !disk_full
+            && self.reaches_floor(self.log.last())
+            && self.may_be_needed()
     }
 
     /// Whether this replica is no witness, and is a voter or may be the only electable replica. If a membership change has reached

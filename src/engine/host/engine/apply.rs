@@ -40,6 +40,9 @@ impl<M: StateMachine, T> Engine<M, T> {
         let mut commands = Vec::with_capacity(entries.len());
         let take = |entry: &mut Entry| (entry.position(), mem::take(&mut entry.payload));
         commands.extend(entries.iter_mut().filter(|entry| is_command(entry)).map(take));
+        if commands.is_empty() {
+            return Some((self.finish_batch(now, id, (&entries, bytes), Vec::new()), 0));
+        }
         if let Some(machine) = group.machine.take_if(|_| self.config.apply_mode != ApplyMode::Inline) {
             let (began, in_memory) = (now.monotonic, machine.durable_index().is_none());
             group.applying =
@@ -101,6 +104,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let group = expect_group(&mut self.groups, id);
         let last: Position = entries.last().expect("a batch is not empty").position();
         entries.iter().for_each(|entry| group.changes.applied(entry, not_leader, &mut self.effects));
+        self.effects.changed.insert(id);
         let before = mem::replace(&mut group.applied, last);
         let results = entries.iter().filter(|entry| is_command(entry)).map(Entry::position).zip(replies);
         group.answer_proposals(results, not_leader, &mut self.effects);

@@ -42,6 +42,8 @@ pub(super) struct Snapshots {
     overdue: bool,
     /// No snapshot is written for a follower before this time.
     backoff_until: Instant,
+    /// No snapshot is offered to other replicas.
+    pub(super) is_withheld: bool,
     /// Members that were sent a snapshot and may not have caught up since, with the snapshot's size.
     pub(super) receivers: BTreeMap<ReplicaId, u64>,
 }
@@ -204,6 +206,9 @@ impl<M: StateMachine, T> Engine<M, T> {
     /// Provides the snapshot that the core has requested for a follower.
     pub(super) fn build_snapshot(&mut self, now: Now, id: GroupId, at_least: Index) {
         let group = expect_group(&mut self.groups, id);
+        if group.snapshots.is_withheld {
+            return self.offer_snapshot(now, id, None);
+        }
         let is_usable = |file: &SnapshotFile| {
             file.position.index >= at_least && group.snapshots.unreadable != Some(file.name)
         };

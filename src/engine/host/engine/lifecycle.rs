@@ -184,7 +184,8 @@ impl<M: StateMachine, T> Engine<M, T> {
     }
 
     fn settings(&self, group: &GroupConfig<M>, seed: u64) -> Settings {
-        let (timing, limits, witness) = (self.config.timing, self.config.limits, group.machine.is_none());
+        let (timing, limits, witness) =
+            (self.config.timing, self.config.core_limits(), group.machine.is_none());
         Settings { id: group.replica, boot: self.effects.origin.1, seed, timing, limits, witness }
     }
 

@@ -129,6 +129,10 @@ impl<M: StateMachine, T> Engine<M, T> {
         Some(NodeInput::Group { group: id, input: Input::TransferLeadership(to) })
     }
 
+    pub(crate) fn refuse_change(&mut self, tag: T, error: RequestError) {
+        self.effects.reconfigured(tag, Err(error));
+    }
+
     /// Completes the newest transfer request. A transfer that the core started by itself has no request.
     pub(super) fn transfer_ended(&mut self, id: GroupId, result: Result<(), RequestError>) {
         if let Some(tag) = expect_group(&mut self.groups, id).changes.transfers.pop() {

@@ -9,6 +9,7 @@
 
 mod apply;
 mod checkpoint;
+mod extensions;
 mod group;
 mod lifecycle;
 mod membership;
@@ -20,7 +21,7 @@ mod writes;
 
 use alloc::{
     boxed::Box,
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     string::String,
     vec::Vec,
 };
@@ -49,8 +50,8 @@ pub use super::{
     envelope::{Content, Envelope},
     replicas::{ReadPurpose, Retention},
     storage::{
-        FileName, FileWriter, LogJob, LogOutcome, Origin, Outcome, Progress, SnapshotFile, SnapshotJob,
-        SnapshotOutcome, guarded,
+        Attachment, FileName, FileWriter, LogJob, LogOutcome, Origin, Outcome, Progress, SnapshotFile,
+        SnapshotJob, SnapshotOutcome, guarded,
     },
 };
 
@@ -115,6 +116,8 @@ struct Effects<M: StateMachine, T> {
     apply_tasks: VecDeque<ApplyTask<M>>,
     /// How many tasks each group has outstanding.
     tasks: BTreeMap<GroupId, usize>,
+    /// The groups whose state machine has changed since [`Engine::next_changed`] returned them.
+    changed: BTreeSet<GroupId>,
 }
 
 impl<M: StateMachine, T> Engine<M, T> {
@@ -148,7 +151,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.groups.get(&id).filter(|group| !group.stopped)
     }
 
-    /// A group's state machine, for fault injection by the simulator.
+    /// A group's state machine, unless a task owns it.
     pub fn machine_mut(&mut self, id: GroupId) -> Option<&mut M> {
         self.groups.get_mut(&id)?.machine.as_mut()
     }
@@ -225,9 +228,10 @@ impl<M: StateMachine, T> Engine<M, T> {
             Outcome::Snapshot(id, SnapshotOutcome::Removal(result)) => {
                 self.removal_task_ended(now, id, result);
             }
-            Outcome::Snapshot(_, SnapshotOutcome::FileReplaced(_)) => {
+            Outcome::Snapshot(_, SnapshotOutcome::FileReplaced(..)) => {
                 unreachable!("the engine issues no such task")
             }
+            Outcome::Snapshot(_, SnapshotOutcome::AttachmentSaved(_)) => {}
             Outcome::Snapshot(id, _) if self.group(id).is_none() => {}
             Outcome::Snapshot(id, SnapshotOutcome::Saved(file)) => self.saved(now, id, file),
             Outcome::Snapshot(id, SnapshotOutcome::ChunkRead(file, peer, chunk)) => {
@@ -365,6 +369,17 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.effects.queue.pop_front()
     }
 
+    /// Puts packets before all pending effects.
+    pub(crate) fn send_next(&mut self, to: PeerId, parts: Vec<Content>) {
+        for content in parts.into_iter().rev() {
+            self.effects.queue.push_front(Effect::Send(Envelope {
+                from: self.effects.origin.0,
+                to,
+                content,
+            }));
+        }
+    }
+
     /// Stops all replicas and ends their requests. An appended proposal ends with `Unknown`.
     pub fn shut_down(&mut self) {
         self.registry.is_shut_down = true;
@@ -399,7 +414,8 @@ fn expect_group<G>(groups: &mut BTreeMap<GroupId, G>, id: GroupId) -> &mut G {
 
 impl<M: StateMachine, T> Effects<M, T> {
     fn new(origin: Origin) -> Self {
-        Self { origin, queue: VecDeque::new(), apply_tasks: VecDeque::new(), tasks: BTreeMap::new() }
+        let (queue, apply_tasks, tasks, changed) = Default::default();
+        Self { origin, queue, apply_tasks, tasks, changed }
     }
 
     fn action(&mut self, action: Action<M, T, PeerId>) {

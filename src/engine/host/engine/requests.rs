@@ -106,6 +106,19 @@ impl<M: StateMachine, T> Engine<M, T> {
         Some(NodeInput::Group { group: id, input: Input::Read { read, mode } })
     }
 
+    /// Answers a query from the local state, once that includes `index`.
+    pub(crate) fn read_local(&mut self, now: Now, id: GroupId, (query, index): (M::Query, Index), tag: T) {
+        if self.group(id).is_none() {
+            return self.refuse(tag, RequestError::Unavailable);
+        }
+        let deadline = self.start_timeout(now, id);
+        self.read_when_applied(id, index, Read { query, deadline, tag });
+    }
+
+    pub(crate) fn refuse(&mut self, tag: T, error: RequestError) {
+        self.effects.reply(tag, Err(error));
+    }
+
     pub(super) fn proposed(&mut self, now: Now, id: GroupId, first: Index, last: Position) {
         let deadline = self.start_timeout(now, id);
         let group = expect_group(&mut self.groups, id);
@@ -148,6 +161,11 @@ impl<M: StateMachine, T> Engine<M, T> {
         if !limbo.is_none_or(is_independent) {
             return self.effects.reply(read.tag, Err(RequestError::Busy));
         }
+        self.read_when_applied(id, index, read);
+    }
+
+    fn read_when_applied(&mut self, id: GroupId, index: Index, read: Read<M::Query, T>) {
+        let group = expect_group(&mut self.groups, id);
         let applied = group.machine.as_ref().map(|_| group.applied.index);
         if let (Some(read), Some(machine)) =
             (group.requests.confirmed.wait(index, applied, read), &group.machine)

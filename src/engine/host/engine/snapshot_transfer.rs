@@ -126,6 +126,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let index = file.position.index;
         group.snapshots.checkpoint = (machine.durable_index() < Some(index)).then_some(file);
         (group.machine, group.applied) = (Some(machine), file.position);
+        self.effects.changed.insert(id);
         self.effects.event(Event::SnapshotInstalled(id, index));
         // A snapshot does not show whether the proposals at the indexes that it covers were committed or overwritten.
         let overtaken = if mutant!(OvertakenProposalRefused) {

@@ -162,6 +162,11 @@ impl ReplicaSet {
         self.node.set_election_delay(election_delay);
     }
 
+    /// See [`Node::set_floor`].
+    pub fn set_floor(&mut self, now: Now, id: GroupId, floor: Position) {
+        self.node.set_floor(now, id, floor);
+    }
+
     /// See [`Node::excuse_lateness`].
     #[inline]
     pub fn excuse_lateness(&mut self, now: Now) -> bool {

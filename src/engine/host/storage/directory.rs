@@ -4,8 +4,10 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     format,
     string::String,
+    sync::Arc,
     vec::Vec,
 };
+use core::fmt;
 
 use kotoba_consensus::raft::{GroupId, ReplicaId};
 use kotoba_storage::disk::{AppendDisk, DiskError};
@@ -16,6 +18,24 @@ use super::FileName;
 pub(crate) const INCOMPLETE: &str = "incomplete";
 const REMOVING: &str = "removing";
 const REMOVED: &str = "removed";
+
+/// Encodes a file that a layer above the host keeps for one group. The file is deleted and recovered with the group.
+#[derive(Clone)]
+pub struct Attachment(pub Arc<dyn Fn() -> Vec<u8> + Send + Sync>);
+
+impl Attachment {
+    /// The file's name in the snapshot directory.
+    #[must_use]
+    pub fn file_name(group: GroupId) -> String {
+        format!("{}-state", group.0)
+    }
+}
+
+impl fmt::Debug for Attachment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Attachment")
+    }
+}
 
 /// An empty file that marks a removed replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +62,11 @@ impl Tombstone {
 
     /// Deletes the group's snapshots, and records that any later data belongs to a successor. Idempotent.
     pub(crate) fn finish(self, disk: &mut dyn AppendDisk) -> Result<(), DiskError> {
-        let is_own = |name: &&String| FileName::parse(name).is_some_and(|file| file.group == self.group);
+        let attachment = Attachment::file_name(self.group);
+        let is_own = |name: &&String| {
+            name.starts_with(&attachment)
+                || FileName::parse(name).is_some_and(|file| file.group == self.group)
+        };
         disk.list()?.iter().filter(is_own).try_for_each(|name| disk.remove(name))?;
         replace_file(disk, &self.name(REMOVED), &[])?;
         disk.remove(&self.name(REMOVING))?;

@@ -15,6 +15,7 @@ use alloc::boxed::Box;
 use core::fmt;
 
 pub(crate) use checkpoints::{Checkpoints, RecoveredState};
+pub use directory::Attachment;
 pub(crate) use directory::{INCOMPLETE, Listing, Tombstone, replace_file};
 use kotoba_consensus::raft::{BootEpoch, GroupId, PeerId};
 use kotoba_storage::{

@@ -15,7 +15,7 @@ use kotoba_storage::{
 };
 
 use super::{
-    Checkpoints, Completion, FileName, FileWriter, Origin, Outcome, RecoveredState, SnapshotFile,
+    Attachment, Checkpoints, Completion, FileName, FileWriter, Origin, Outcome, RecoveredState, SnapshotFile,
     SnapshotReader, SnapshotWriter, Tombstone, replace_file,
 };
 use crate::{
@@ -60,6 +60,8 @@ pub enum SnapshotJob<M, S> {
     FinishRemoval(Tombstone),
     /// Write a small file for a layer above the host, which also handles the completion.
     ReplaceFile(&'static str, Vec<u8>),
+    /// Replace the group's attachment.
+    SaveAttachment(Attachment),
 }
 
 /// The result of a [`SnapshotJob`].
@@ -80,7 +82,9 @@ pub enum SnapshotOutcome<M> {
     /// The result of `BeginRemoval` or `FinishRemoval`.
     Removal(Result<(), DiskError>),
     /// The result of `ReplaceFile`.
-    FileReplaced(Result<(), DiskError>),
+    FileReplaced(&'static str, Result<(), DiskError>),
+    /// The result of `SaveAttachment`.
+    AttachmentSaved(Result<(), DiskError>),
 }
 
 /// How much of a received snapshot is stored.
@@ -144,7 +148,11 @@ impl<D: AppendDisk> SnapshotStore<D> {
                 SnapshotOutcome::Removal(tombstone.finish(&mut self.disk))
             }
             SnapshotJob::ReplaceFile(name, bytes) => {
-                SnapshotOutcome::FileReplaced(replace_file(&mut self.disk, name, &bytes))
+                SnapshotOutcome::FileReplaced(name, replace_file(&mut self.disk, name, &bytes))
+            }
+            SnapshotJob::SaveAttachment(Attachment(encode)) => {
+                let name = Attachment::file_name(task.group);
+                SnapshotOutcome::AttachmentSaved(replace_file(&mut self.disk, &name, &encode()))
             }
         };
         Completion { origin: task.origin, outcome: Box::new(Outcome::Snapshot(task.group, outcome)) }

@@ -21,7 +21,7 @@ pub struct SnapshotWriter<'a> {
 }
 
 impl<'a> SnapshotWriter<'a> {
-    pub(super) fn save(
+    pub(crate) fn save(
         disk: &'a mut dyn AppendDisk,
         file: FileWriter,
         cluster: ClusterId,
