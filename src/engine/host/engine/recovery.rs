@@ -8,7 +8,10 @@ use alloc::{
 use kotoba_consensus::raft::{Now, PeerId, Restored};
 use kotoba_storage::{
     disk::AppendDisk,
-    wal::{GroupWrite, LogId, LogIndex, RecoveredGroup, Recovery, WalOptions, WalWriter},
+    wal::{
+        GroupWrite, LogId, LogIndex, RecoveredGroup, Recovery, WalOptions, WalWriter, WriteError,
+        WriteReceipt,
+    },
 };
 
 use super::{Effects, Engine, Origin, Staged, lifecycle::Registry, writes::Writes};
@@ -48,17 +51,7 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
 ) -> Result<Recovered<M, T, D>, StartError> {
     let cluster = config.cluster;
     let (mut writer, mut log, listing) = open_disks(&config, peer, log, &mut snapshots)?;
-    let registry = Registry {
-        logs: BTreeMap::new(),
-        files: listing.files,
-        tombstones: listing.removed,
-        damage: lost_records(&log),
-        cleared: BTreeSet::new(),
-        owners: BTreeMap::new(),
-        starting: BTreeMap::new(),
-        removals: BTreeMap::new(),
-        is_shut_down: false,
-    };
+    let registry = Registry::new(listing, &log);
     let groups = groups.iter().filter(|group| !registry.is_removed(group));
     groups
         .clone()
@@ -77,15 +70,7 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
         (writer, log) = WalWriter::open(disk, log_options(&config, peer)).map_err(StartError::Log)?;
     }
     let origin = Origin(peer, log.boot);
-    let engine = Engine {
-        replicas: ReplicaSet::new(LogIndex::of_recovery(&log, config.cache_bytes), APPLY_WINDOW_BYTES),
-        registry,
-        groups: BTreeMap::new(),
-        writes: Writes::default(),
-        staged: Staged::Nothing,
-        effects: Effects::new(origin),
-        config,
-    };
+    let engine = Engine::new(config, origin, registry, &log);
     let snapshots = SnapshotStore { disk: snapshots, cluster, origin };
     let storage = Storage { log: LogStore::new(writer, origin), snapshots };
     Ok(Recovered { engine, storage, log, log_before })
@@ -100,6 +85,15 @@ pub(crate) fn open_disks<D: AppendDisk>(
 ) -> Result<(WalWriter<D>, Recovery, Listing), StartError> {
     let (mut writer, mut log) = WalWriter::open(log, log_options(config, peer)).map_err(StartError::Log)?;
     check_owner(log.log_id, config.cluster, peer)?;
+    let listing = open_snapshots(snapshots, |removals| finish_removals(&mut writer, &mut log, removals))?;
+    Ok((writer, log, listing))
+}
+
+/// Lists the snapshots, and finishes the removals that a crash has interrupted. `write` makes those removals durable in the log.
+fn open_snapshots(
+    snapshots: &mut impl AppendDisk,
+    write: impl FnOnce(&[GroupWrite]) -> Result<WriteReceipt, WriteError>,
+) -> Result<Listing, StartError> {
     let mut listing = Listing::read(snapshots).map_err(StartError::Disk)?;
     if listing.is_incomplete {
         return Err(StartError::Config(
@@ -108,11 +102,11 @@ pub(crate) fn open_disks<D: AppendDisk>(
     }
     if !listing.removing.is_empty() {
         let removals: Vec<_> = listing.removing.iter().map(|it| removal(it.group)).collect();
-        finish_removals(&mut writer, &mut log, &removals).map_err(StartError::Write)?;
+        write(&removals).map_err(StartError::Write)?;
         listing.removing.iter().try_for_each(|it| it.finish(snapshots)).map_err(StartError::Disk)?;
         listing = Listing::read(snapshots).map_err(StartError::Disk)?;
     }
-    Ok((writer, log, listing))
+    Ok(listing)
 }
 
 fn log_options(config: &Config, peer: PeerId) -> WalOptions {
@@ -145,6 +139,36 @@ pub(super) fn check_replica<M>(group: &GroupConfig<M>, log: &RecoveredGroup) -> 
             Err(StartError::Config("a witness cannot become a full replica, nor a full replica a witness"))
         }
         _ => Ok(()),
+    }
+}
+
+impl<M> Registry<M> {
+    fn new(listing: Listing, log: &Recovery) -> Self {
+        Self {
+            logs: BTreeMap::new(),
+            files: listing.files,
+            tombstones: listing.removed,
+            damage: lost_records(log),
+            cleared: BTreeSet::new(),
+            owners: BTreeMap::new(),
+            starting: BTreeMap::new(),
+            removals: BTreeMap::new(),
+            is_shut_down: false,
+        }
+    }
+}
+
+impl<M: StateMachine, T> Engine<M, T> {
+    fn new(config: Config, origin: Origin, registry: Registry<M>, log: &Recovery) -> Self {
+        Self {
+            replicas: ReplicaSet::new(LogIndex::of_recovery(log, config.cache_bytes), APPLY_WINDOW_BYTES),
+            registry,
+            groups: BTreeMap::new(),
+            writes: Writes::default(),
+            staged: Staged::Nothing,
+            effects: Effects::new(origin),
+            config,
+        }
     }
 }
 
