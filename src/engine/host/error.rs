@@ -9,7 +9,7 @@ use kotoba_consensus::raft::{
 };
 use kotoba_storage::wal::{Damage, DiskError, OpenError, WriteError};
 
-const REPLACE: &str =
+pub(crate) const REPLACE: &str =
     "next: remove this member from the group, delete its data, and let it join under a new id";
 
 /// Why a request failed. Except after [`Unknown`](Self::Unknown), the request had no effect and never will.

@@ -48,6 +48,8 @@ pub use error::{PacketError, ReplicaError, RequestError, StartError};
 pub use kotoba_consensus::raft::{
     ConfigurationChange, GroupId, Index, PeerId, Position, ReadMode, ReplicaId,
 };
+#[doc(no_inline)]
+pub use kotoba_storage::disk::DiskError;
 pub use machine::{ApplyError, Snapshot, SnapshotError, StateMachine};
 pub use member::Member;
 pub use monitor::{FollowerMetrics, GroupMetrics};
@@ -55,7 +57,8 @@ pub use scheduler::Host;
 #[cfg(feature = "disk")]
 pub use storage::SharedStorage;
 pub use storage::{
-    Completion, Disks, LogStore, LogTask, SnapshotReader, SnapshotStore, SnapshotTask, SnapshotWriter,
-    Storage, Task, restore_from_slice, snapshot_to_vec,
+    BackendLogStore, BackendStorage, Completion, Disks, LogBackend, LogChange, LogKey, LogStore, LogTask,
+    MemLogBackend, SnapshotReader, SnapshotStore, SnapshotTask, SnapshotWriter, Storage, Task,
+    check_log_backend, restore_from_slice, snapshot_to_vec,
 };
 pub use survivor::Survivor;

@@ -17,8 +17,9 @@ use kotoba_consensus::{
 use kotoba_storage::disk::AppendDisk;
 
 use super::{
-    Action, ApplyCompletion, ApplyTask, Completion, Config, Disks, Event, GroupConfig, GroupMetrics,
-    PacketError, ReplicaError, RequestError, Start, StartError, StateMachine, Storage, Task,
+    Action, ApplyCompletion, ApplyTask, BackendStorage, Completion, Config, Disks, Event, GroupConfig,
+    GroupMetrics, LogBackend, PacketError, ReplicaError, RequestError, Start, StartError, StateMachine,
+    Storage, Task,
     engine::{self, Effect, Engine, Envelope, Step},
     monitor::Monitor,
     pacing::Pacer,
@@ -107,9 +108,31 @@ impl<M: StateMachine, T> Host<M, T> {
         };
         let failures = groups.into_iter().filter_map(start).collect();
         let (engine, storage) = recovered.finish();
-        let host = Self {
+        Ok((Self { failures, ..Self::new(peer, engine, now) }, storage))
+    }
+
+    /// Like [`open`](Self::open), with the log in your own store. No group runs until [`add_group`](Self::add_group). Reads the whole
+    /// log to verify it, blocking on disk I/O.
+    ///
+    /// # Errors
+    /// If a setting is invalid, or a store fails or belongs to another peer or cluster. Also if any value of the log is corrupt or
+    /// missing: unlike the built-in log, a backend is not repaired from other members.
+    pub fn open_with_log<L: LogBackend, D: AppendDisk>(
+        config: Config,
+        peer: PeerId,
+        log: L,
+        snapshots: D,
+        now: impl Into<Now>,
+    ) -> Result<(Self, BackendStorage<L, D>), StartError> {
+        config.validate()?;
+        let (engine, storage) = engine::open_with_log(config, peer, log, snapshots)?;
+        Ok((Self::new(peer, engine, now.into()), storage))
+    }
+
+    fn new(peer: PeerId, engine: Engine<M, T>, now: Now) -> Self {
+        Self {
             peer,
-            failures,
+            failures: VecDeque::new(),
             pacer: Pacer::default(),
             monitor: Monitor::new(engine.config().alarm_after, now.monotonic),
             engine,
@@ -119,8 +142,7 @@ impl<M: StateMachine, T> Host<M, T> {
             clock: now.monotonic,
             ticked: None,
             budget: None,
-        };
-        Ok((host, storage))
+        }
     }
 
     /// Starts a new group, or a stored one that was not listed in [`open`](Self::open). Ends with [`Event::GroupAdded`] or

@@ -36,7 +36,7 @@ use kotoba_consensus::{
 };
 use kotoba_storage::wal::LogIndex;
 
-pub(crate) use self::recovery::open_disks;
+pub(crate) use self::recovery::{check_owner, open_disks, open_with_log};
 pub use self::{
     group::Group,
     recovery::{Recovered, log_id, open},

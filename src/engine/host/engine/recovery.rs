@@ -16,8 +16,8 @@ use kotoba_storage::{
 
 use super::{Effects, Engine, Origin, Staged, lifecycle::Registry, writes::Writes};
 use crate::{
-    ClusterId, Config, Disks, GroupConfig, LogStore, ReplicaError, SnapshotStore, StartError, StateMachine,
-    Storage,
+    BackendLogStore, BackendStorage, ClusterId, Config, Disks, GroupConfig, LogBackend, LogStore,
+    ReplicaError, SnapshotStore, StartError, StateMachine, Storage,
     replicas::{ReplicaSet, configurations, finish_removals, lost_records, removal, was_never_logged},
     storage::{Checkpoints, Listing},
 };
@@ -76,6 +76,28 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
     Ok(Recovered { engine, storage, log, log_before })
 }
 
+type OpenedWithLog<M, T, L, D> = (Engine<M, T>, BackendStorage<L, D>);
+
+/// Opens a log in a backend, and the snapshot directory. The stored groups wait for `add_group`.
+pub(crate) fn open_with_log<M: StateMachine, T, L: LogBackend, D: AppendDisk>(
+    config: Config,
+    peer: PeerId,
+    backend: L,
+    mut snapshots: D,
+) -> Result<OpenedWithLog<M, T, L, D>, StartError> {
+    let (mut store, mut log) = BackendLogStore::open(backend, config.cluster, peer)?;
+    let listing = open_snapshots(&mut snapshots, |removals| {
+        removals.iter().for_each(|write| _ = log.groups.remove(&write.group));
+        store.write(removals)
+    })?;
+    let snapshots = SnapshotStore { disk: snapshots, cluster: config.cluster, origin: store.origin };
+    let mut engine = Engine::new(config, store.origin, Registry::new(listing, &log), &log);
+    // A backend with any damage does not open, so no group has entries to repair.
+    engine.registry.logs =
+        log.groups.into_iter().map(|(id, log)| (id, (log, Some(BTreeSet::new())))).collect();
+    Ok((engine, BackendStorage { log: store, snapshots }))
+}
+
 /// Opens the log, lists the snapshots, and finishes the removals that a crash has interrupted.
 pub(crate) fn open_disks<D: AppendDisk>(
     config: &Config,
@@ -120,7 +142,7 @@ pub fn log_id(cluster: ClusterId, peer: PeerId) -> LogId {
     LogId((u128::from(cluster.0) << 64 | u128::from(peer.0)).to_be_bytes())
 }
 
-fn check_owner(log: LogId, cluster: ClusterId, peer: PeerId) -> Result<(), StartError> {
+pub(crate) fn check_owner(log: LogId, cluster: ClusterId, peer: PeerId) -> Result<(), StartError> {
     let id = u128::from_be_bytes(log.0);
     match (ClusterId((id >> 64) as u64), PeerId(id as u64)) {
         (owner, _) if owner != cluster => Err(StartError::OtherCluster),

@@ -2,6 +2,7 @@
 //!
 //! The engine never has two conflicting tasks outstanding, so the application may run them in any order.
 
+mod backend;
 mod checkpoints;
 mod directory;
 mod log;
@@ -14,6 +15,9 @@ mod stream;
 use alloc::boxed::Box;
 use core::fmt;
 
+pub use backend::{
+    BackendLogStore, BackendStorage, LogBackend, LogChange, LogKey, MemLogBackend, check_log_backend,
+};
 pub(crate) use checkpoints::{Checkpoints, RecoveredState};
 pub use directory::Attachment;
 pub(crate) use directory::{INCOMPLETE, Listing, Tombstone, replace_file};

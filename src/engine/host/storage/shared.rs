@@ -7,7 +7,10 @@ use std::{
 
 use kotoba_storage::wal::{DataDirLock, DiskError, LogId, OsDisk};
 
-use super::{Completion, Disks, LogJob, LogStore, LogTask, Outcome, SnapshotStore, Storage, Task, log};
+use super::{
+    BackendLogStore, BackendStorage, Completion, Disks, LogBackend, LogJob, LogStore, LogTask, Outcome,
+    SnapshotStore, Storage, Task, log,
+};
 use crate::{StartError, StateMachine};
 
 impl Disks<OsDisk> {
@@ -30,13 +33,21 @@ impl Disks<OsDisk> {
     }
 }
 
-/// A [`Storage`] that any number of threads can use at once. Clones are cheap.
+/// A [`Storage`] or [`BackendStorage`] that any number of threads can use at once. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct SharedStorage {
-    log: Arc<Mutex<LogStore<OsDisk>>>,
-    /// Reads bypass the mutex, so they neither wait for a flush nor delay one.
-    reader: (OsDisk, LogId),
+    log: SharedLog,
     snapshots: SnapshotStore<OsDisk>,
+}
+
+#[derive(Clone, Debug)]
+enum SharedLog {
+    Wal {
+        store: Arc<Mutex<LogStore<OsDisk>>>,
+        /// Reads bypass the mutex, so they neither wait for a flush nor delay one.
+        reader: (OsDisk, LogId),
+    },
+    Backend(Arc<Mutex<BackendLogStore<dyn LogBackend + Send>>>),
 }
 
 impl Storage<OsDisk> {
@@ -44,7 +55,16 @@ impl Storage<OsDisk> {
     #[must_use]
     pub fn shared(self) -> SharedStorage {
         let reader = (self.log.writer.disk().clone(), self.log.writer.log_id());
-        SharedStorage { log: Arc::new(Mutex::new(self.log)), reader, snapshots: self.snapshots }
+        let log = SharedLog::Wal { store: Arc::new(Mutex::new(self.log)), reader };
+        SharedStorage { log, snapshots: self.snapshots }
+    }
+}
+
+impl<L: LogBackend + Send + 'static> BackendStorage<L, OsDisk> {
+    /// This storage, for a thread pool. The backend serves one read or write at a time, and is dropped with the last clone.
+    #[must_use]
+    pub fn shared(self) -> SharedStorage {
+        SharedStorage { log: SharedLog::Backend(Arc::new(Mutex::new(self.log))), snapshots: self.snapshots }
     }
 }
 
@@ -54,14 +74,22 @@ impl SharedStorage {
     /// # Panics
     /// If the task belongs to another host.
     pub fn run<M: StateMachine>(&self, task: Task<M>) -> Completion<M> {
-        match task {
-            Task::Log(LogTask { origin, job: LogJob::Read(plan, purpose) }) => {
+        match (task, &self.log) {
+            (
+                Task::Log(LogTask { origin, job: LogJob::Read(plan, purpose) }),
+                SharedLog::Wal { reader, .. },
+            ) => {
                 self.snapshots.origin.expect(origin);
-                let outcome = log::read(&self.reader.0, self.reader.1, &plan, purpose);
+                let outcome = log::read(&reader.0, reader.1, &plan, purpose);
                 Completion { origin, outcome: Box::new(Outcome::Log(outcome)) }
             }
-            Task::Log(task) => self.log.lock().expect("no earlier write panicked").run(task),
-            Task::Snapshot(task) => self.snapshots.clone().run(task),
+            (Task::Log(task), SharedLog::Wal { store, .. }) => {
+                store.lock().expect("no earlier write panicked").run(task)
+            }
+            (Task::Log(task), SharedLog::Backend(store)) => {
+                store.lock().expect("the backend has not panicked").run(task)
+            }
+            (Task::Snapshot(task), _) => self.snapshots.clone().run(task),
         }
     }
 }
