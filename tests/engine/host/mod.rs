@@ -3,8 +3,10 @@
 //! The simulator has the engine's rules under faults. These tests cover what it replaces: `Member`, `Host` and real files.
 
 mod applying;
+mod backend;
 mod bounds;
 mod cluster;
+mod conformance;
 #[cfg(feature = "disk")]
 mod files;
 mod groups;
