@@ -3,7 +3,7 @@
 //! Addresses are not in the replicated state, because a member needs them to elect a leader before it can apply its log. Each member is
 //! authoritative for its own address. A wrong address costs only liveness: every packet names its recipient.
 
-use alloc::{collections::BTreeMap, string::String, vec, vec::Vec};
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use kotoba_host::ReplicaId;
 use kotoba_storage::disk::{DiskError, ReadDisk};
@@ -11,8 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Settings,
-    serialized::{append, decode},
-    wire::verify_checksum,
+    files::{self, Writer},
 };
 
 pub(crate) const FILE: &str = "addresses";
@@ -30,20 +29,12 @@ pub(crate) struct AddressBook {
     /// The configured addresses at the last start, which distinguish a changed setting from a stale one.
     configured: BTreeMap<ReplicaId, String>,
     own: ReplicaId,
-    is_dirty: bool,
-    is_writing: bool,
-    has_failed: bool,
+    pub(crate) writer: Writer,
 }
 
 impl AddressBook {
     pub(crate) fn read(disk: &dyn ReadDisk) -> Result<Self, DiskError> {
-        let mut bytes = match disk.length(FILE) {
-            Err(DiskError::NotFound) => return Ok(Self::default()),
-            length => vec![0; length? as usize],
-        };
-        disk.read_at(FILE, 0, &mut bytes)?;
-        let contents = verify_checksum(&bytes).ok_or_else(|| DiskError::Failed("wrong checksum".into()))?;
-        let (entries, configured) = decode(contents).map_err(DiskError::Failed)?;
+        let (entries, configured) = files::read(disk, FILE)?.unwrap_or_default();
         Ok(Self { entries, configured, ..Self::default() })
     }
 
@@ -60,11 +51,15 @@ impl AddressBook {
                 self.entries.insert(id, Address { version, text: text.clone() });
             }
         }
-        (self.configured, self.own, self.is_dirty) = (settings.addresses.clone(), settings.id, true);
+        (self.configured, self.own, self.writer.is_dirty) = (settings.addresses.clone(), settings.id, true);
     }
 
     pub(crate) fn get(&self, id: ReplicaId) -> Option<&str> {
         self.entries.get(&id).map(|address| &*address.text)
+    }
+
+    pub(crate) fn members(&self) -> impl Iterator<Item = ReplicaId> {
+        self.entries.keys().copied()
     }
 
     pub(crate) fn select(&self, ids: impl Iterator<Item = ReplicaId>) -> Vec<(ReplicaId, Address)> {
@@ -92,30 +87,12 @@ impl AddressBook {
     fn set(&mut self, id: ReplicaId, address: Address) {
         if id != self.own && self.entries.get(&id) != Some(&address) {
             self.entries.insert(id, address);
-            self.is_dirty = true;
+            self.writer.is_dirty = true;
         }
     }
 
     /// The file's new contents, if it is stale and no write is in flight.
     pub(crate) fn begin_write(&mut self) -> Option<Vec<u8>> {
-        if !self.is_dirty || self.is_writing {
-            return None;
-        }
-        (self.is_dirty, self.is_writing) = (false, true);
-        let mut bytes = Vec::new();
-        append(&mut bytes, &(&self.entries, &self.configured));
-        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
-        Some(bytes)
-    }
-
-    /// Records a write's result. Returns only the first of consecutive errors.
-    pub(crate) fn end_write(&mut self, result: Result<(), DiskError>) -> Option<DiskError> {
-        self.is_writing = false;
-        let had_failed = core::mem::replace(&mut self.has_failed, result.is_err());
-        result.err().filter(|_| !had_failed)
-    }
-
-    pub(crate) fn retry_write(&mut self) {
-        self.is_dirty |= self.has_failed;
+        self.writer.begin().then(|| files::encode(&(&self.entries, &self.configured)))
     }
 }

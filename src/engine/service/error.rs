@@ -1,6 +1,6 @@
 //! The errors of a service's requests.
 
-use alloc::string::String;
+use alloc::{format, string::String};
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,28 @@ pub enum ServiceError {
     TooManySessions,
     /// The command was applied, but its reply cannot be delivered for this reason.
     BadReply(String),
+    /// No effect: this member's state is unusable for this reason.
+    Suspended(String),
+    /// The events that a subscription needs next are no longer kept.
+    Compacted,
+    /// No effect: a client has reached no member. The last attempt failed for this reason.
+    Unreachable(String),
+}
+
+impl ServiceError {
+    pub(crate) fn missing_version(version: u32) -> Self {
+        Self::Suspended(format!("it lacks version {version} of the state machine"))
+    }
+
+    pub(crate) fn oversized_reply(bytes: usize, limit: usize) -> Self {
+        Self::BadReply(format!("it has {bytes} bytes, and the limit is {limit}"))
+    }
+
+    /// Whether the same request may succeed later, or at another member.
+    #[cfg(feature = "std")]
+    pub(crate) fn is_transient(&self) -> bool {
+        !matches!(self, Self::Refused(_) | Self::Expired | Self::SequenceReused | Self::BadReply(_))
+    }
 }
 
 impl fmt::Display for ServiceError {
@@ -47,6 +69,15 @@ impl fmt::Display for ServiceError {
             }
             Self::BadReply(reason) => {
                 return write!(f, "the command was applied, but its reply cannot be delivered: {reason}");
+            }
+            Self::Suspended(reason) => {
+                return write!(f, "this member does not serve, because {reason}; ask another one");
+            }
+            Self::Compacted => {
+                "these events are no longer kept; read the state, and subscribe from that index"
+            }
+            Self::Unreachable(reason) => {
+                return write!(f, "no member was reached ({reason}); check the addresses and TLS");
             }
         })
     }

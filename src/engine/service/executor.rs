@@ -5,23 +5,40 @@ use alloc::{
     string::ToString as _,
     vec::Vec,
 };
-use core::time::Duration;
 
 use kotoba_consensus::raft::{Instant, ReconfigurationRefusal, RoleKind, Term};
-use kotoba_host::{ConfigurationChange, GroupId, Index, ReplicaId, RequestError, Response};
+use kotoba_host::{ConfigurationChange, GroupId, Index, Position, ReplicaId, RequestError, Response};
 
 use crate::{
-    Change, Service, ServiceError, ServiceMachine,
+    Change, Service, ServiceError,
+    application::Application,
     machine::{Answer, AnswerKind},
-    serialized::append,
-    sessions::{RequestId, Stamp},
-    wire::{AttemptResult, CallId, Message, Operation},
+    state::{
+        entry::{RequestId, SessionLimits, Stamp},
+        time::millis,
+    },
+    wire::{AttemptResult, CallId, Message, Operation, Verdict},
 };
 
 /// How many results of membership changes are cached, so that a late duplicate does not undo a later change.
 const CHANGES_KEPT: usize = 256;
 
-/// The host's tag of a request.
+/// Why the service has asked the host for something.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum HostTag {
+    Request(RequestTag),
+    /// A control entry or a leadership transfer that the leader has begun by itself.
+    Control(GroupId),
+    /// The entry that admits a member's incarnation.
+    Admission {
+        group: GroupId,
+        member: ReplicaId,
+        incarnation: u64,
+        term: Term,
+    },
+}
+
+/// Identifies a member's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestTag {
     pub(crate) requester: ReplicaId,
@@ -51,10 +68,6 @@ impl Executor {
     }
 }
 
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
 fn retry(error: RequestError) -> AttemptResult {
     AttemptResult::Retry(match error {
         RequestError::NotLeader(_) | RequestError::Unavailable | RequestError::TooLarge => {
@@ -65,8 +78,8 @@ fn retry(error: RequestError) -> AttemptResult {
     })
 }
 
-impl<M: ServiceMachine, T> Service<M, T> {
-    fn term_as_leader(&self, group: GroupId) -> Option<Term> {
+impl<M: Application, T> Service<M, T> {
+    pub(crate) fn term_as_leader(&self, group: GroupId) -> Option<Term> {
         let role = self.host.replica(group)?.role();
         (role.role == RoleKind::Leader).then_some(role.term)
     }
@@ -87,21 +100,27 @@ impl<M: ServiceMachine, T> Service<M, T> {
                     &[],
                 );
             }
+            Operation::Propose
+                if self.groups.get(&request_tag.group).is_some_and(|group| group.accepts_commands::<M>()) =>
+            {
+                self.host.propose(request_tag.group, self.command_entry(body), HostTag::Request(request_tag));
+            }
             Operation::Propose => {
-                let stamp = Stamp::V1 {
-                    clock_ms: millis(self.clock.since(Instant(0))),
-                    timeout_ms: millis(self.settings.session_timeout),
-                    sessions_max: self.settings.sessions_max,
-                };
-                let mut entry = Vec::with_capacity(body.len() + 16);
-                append(&mut entry, &stamp);
-                entry.extend_from_slice(body);
-                self.host.propose(request_tag.group, entry, request_tag);
+                self.respond(request_tag, AttemptResult::Retry(ServiceError::Unavailable), &[])
             }
             Operation::Change(change, first_leader) => {
                 self.execute_change(request_tag, &change, first_leader);
             }
         }
+    }
+
+    /// Stamps a request's body with this leader's clock and settings.
+    pub(crate) fn command_entry(&self, body: &[u8]) -> Vec<u8> {
+        let limits = SessionLimits {
+            timeout_ms: millis(self.settings.session_timeout),
+            sessions_max: self.settings.sessions_max,
+        };
+        Stamp::Command { clock_ms: millis(self.clock.since(Instant(0))), limits }.with_body(body)
     }
 
     fn execute_change(&mut self, request_tag: RequestTag, change: &Change, first_leader: Option<ReplicaId>) {
@@ -117,31 +136,62 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 return self.respond(request_tag, AttemptResult::Failed(error), &[]);
             }
         }
+        let tag = HostTag::Request(request_tag);
         match *change {
-            Change::AddVoter(id, _) => self.host.add_voter(group, id, request_tag),
+            Change::AddVoter(id, _) => self.host.add_voter(group, id, tag),
             Change::AddLearner(id, _) => {
-                self.host.reconfigure(group, ConfigurationChange::AddLearner(id), request_tag);
+                self.host.reconfigure(group, ConfigurationChange::AddLearner(id), tag)
             }
-            Change::Remove(id) => self.host.reconfigure(group, ConfigurationChange::Remove(id), request_tag),
+            Change::Remove(id) => self.host.reconfigure(group, ConfigurationChange::Remove(id), tag),
             Change::TransferLeadership(to) if to == own || to.is_none() && first_leader != own => {
-                self.on_changed(request_tag, Ok(()));
+                self.on_changed(tag, Ok(()));
             }
-            Change::TransferLeadership(to) => {
-                self.executor.transfers.insert(request_tag);
-                self.host.transfer_leadership(group, to, request_tag);
-            }
+            Change::TransferLeadership(to) => match self.transfer_target(group, to) {
+                Ok(to) => {
+                    self.executor.transfers.insert(request_tag);
+                    self.host.transfer_leadership(group, to, tag);
+                }
+                Err(error) => self.respond(request_tag, AttemptResult::Failed(error), &[]),
+            },
         }
     }
 
     pub(crate) fn on_answer(
         &mut self,
-        request_tag: RequestTag,
-        result: Result<Response<Answer<M::Reply>>, RequestError>,
+        tag: HostTag,
+        result: Result<Response<Answer<M::Reply, M::Snapshot>>, RequestError>,
     ) {
+        let request_tag = match tag {
+            HostTag::Request(request_tag) => request_tag,
+            HostTag::Control(group) => return self.control_ended(group, result.is_ok()),
+            HostTag::Admission { group, member, incarnation, term } => {
+                self.admissions.admitting.remove(&(group, member));
+                if let Ok(Response { index, .. }) = result {
+                    let verdict = Verdict::Admitted(Position::new(index, term));
+                    self.codec.push(member, &Message::Verdict(group, incarnation, verdict), &[]);
+                }
+                return;
+            }
+        };
+        let (is_forwarded, limit) =
+            (request_tag.requester != self.settings.id, self.settings.host.payload_bytes());
+        let is_suspended =
+            self.groups.get(&request_tag.group).is_some_and(|group| group.suspension().is_some());
         match result.map(|response| (response.index, response.value.0)) {
-            Ok((index, AnswerKind::Query(value))) => {
+            Ok((index, answer @ (AnswerKind::Query(_) | AnswerKind::Export(_)))) => {
                 self.executor.running.remove(&request_tag);
-                self.finish(request_tag.call.serial, value.map(|value| Response { index, value }));
+                self.finish_read(request_tag.call.serial, index, answer);
+            }
+            // The command is committed, and the next leader has the right reply.
+            Ok((_, answer)) if is_suspended || matches!(answer, AnswerKind::Nothing) => {
+                self.respond(request_tag, AttemptResult::Retry(ServiceError::Unknown), &[]);
+            }
+            Ok((_, AnswerKind::Command(_, Ok(reply)))) if is_forwarded && reply.len() > limit => {
+                self.respond(
+                    request_tag,
+                    AttemptResult::Failed(ServiceError::oversized_reply(reply.len(), limit)),
+                    &[],
+                );
             }
             Ok((_, AnswerKind::Command(index, Ok(reply)))) => {
                 self.respond(request_tag, AttemptResult::Done(index), &reply);
@@ -149,12 +199,18 @@ impl<M: ServiceMachine, T> Service<M, T> {
             Ok((_, AnswerKind::Command(_, Err(error)))) => {
                 self.respond(request_tag, AttemptResult::Failed(error), &[]);
             }
+            Ok((_, AnswerKind::Nothing)) => unreachable!("handled above"),
             Err(error) => self.respond(request_tag, retry(error), &[]),
         }
     }
 
-    pub(crate) fn on_changed(&mut self, request_tag: RequestTag, result: Result<(), RequestError>) {
+    pub(crate) fn on_changed(&mut self, tag: HostTag, result: Result<(), RequestError>) {
         use ReconfigurationRefusal::{InProgress, LosesQuorum, NoCommitInTerm, NoEffect};
+        let request_tag = match tag {
+            HostTag::Request(request_tag) => request_tag,
+            HostTag::Control(group) => return self.control_ended(group, result.is_ok()),
+            HostTag::Admission { .. } => unreachable!("an admission is a proposal"),
+        };
         let is_transfer = self.executor.transfers.remove(&request_tag);
         let outcome = match result {
             // This member has stepped down. The retry goes to the next leader, which checks whether it is the target.

@@ -10,27 +10,44 @@ extern crate alloc;
 extern crate kotoba_base;
 
 mod addresses;
+mod admission;
+pub mod application;
+#[cfg(feature = "std")]
+mod client;
+mod context;
 mod error;
 mod executor;
+mod export;
+mod files;
+mod gateway;
+mod group;
 mod machine;
 mod member;
+mod protocol;
 mod requests;
 mod serialized;
 #[cfg(feature = "server")]
 mod server;
-mod sessions;
 mod settings;
+mod state;
 mod wire;
 
+pub use application::{Raw, ServiceMachine};
+#[cfg(feature = "std")]
+pub use client::{BoxFuture, CallError, Client, Network, Subscription};
+pub use context::{Commit, Context, TimerId};
 pub use error::ServiceError;
+pub use export::{Export, import};
 #[doc(no_inline)]
 pub use kotoba_host::{
-    ApplyError, ApplyMode, Bytes, Disks, Event, GroupId, GroupMetrics, Index, PeerId, Position, ReplicaId,
-    Response, Snapshot, SnapshotError, SnapshotReader, SnapshotWriter, Start, StateMachine, Survivor,
+    ApplyError, ApplyMode, Bytes, DiskError, Disks, Event, GroupId, GroupMetrics, Index, LogBackend,
+    LogChange, LogKey, PeerId, Position, ReplicaId, Response, Snapshot, SnapshotError, SnapshotReader,
+    SnapshotWriter, Start, StateMachine, Survivor, check_log_backend,
 };
-pub use machine::{Deduplicated, ServiceMachine};
+pub use machine::Deduplicated;
 pub use member::{Change, Output, Service};
+pub use protocol::ReadConsistency;
 pub use serialized::{Serialized, deserialize};
 #[cfg(feature = "server")]
-pub use server::{Security, Server, ServerConfig, ServerError, ServerEvent};
+pub use server::{ClientService, Leader, Security, Server, ServerConfig, ServerError, ServerEvent};
 pub use settings::Settings;

@@ -10,26 +10,36 @@ use alloc::{
 use core::{fmt, mem, time::Duration};
 
 use bytes::Bytes;
-use kotoba_consensus::raft::{Instant, MessageError, Now};
+use kotoba_consensus::raft::{Instant, MessageError, Now, Term};
 use kotoba_host::{
-    Action, ApplyCompletion, ApplyTask, Completion, Disks, Event, GroupConfig, GroupId, GroupMetrics, Host,
-    Index, PacketError, PeerId, ReplicaId, Response, SnapshotTask, Start, StartError, Storage, Task,
-    engine::{Origin, Outcome, SnapshotJob, SnapshotOutcome},
+    Action, ApplyCompletion, ApplyTask, BackendStorage, Completion, Disks, Event, GroupConfig, GroupId,
+    GroupMetrics, Host, Index, LogBackend, PacketError, PeerId, ReplicaId, Response, SnapshotStore,
+    SnapshotTask, Start, StartError, Storage, Task,
+    engine::{Attachment, Origin, Outcome, SnapshotJob, SnapshotOutcome},
 };
 use kotoba_storage::disk::{AppendDisk, DiskError};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    Deduplicated, ServiceError, ServiceMachine, Settings,
+    Deduplicated, Export, ReadConsistency, ServiceError, Settings,
     addresses::{self, AddressBook},
-    executor::{Executor, RequestTag},
-    requests::{Request, Requests},
-    wire::{self, Codec, Message, Operation},
+    admission::{self, Admissions},
+    application::{Application, Encode},
+    executor::{Executor, HostTag, RequestTag},
+    files,
+    gateway::Gateway,
+    group::{Group, attachment},
+    machine::QuestionKind,
+    requests::{Caller, Request, Requests, Session},
+    state::EngineState,
+    wire::{self, Codec, Message},
 };
 
 /// The group id of tasks and warnings that concern the whole member.
 const NO_GROUP: GroupId = GroupId(0);
+/// So many addresses fit into the smallest packet.
+const ADDRESSES_PER_MESSAGE: usize = 3;
 
 /// A membership change or leadership transfer. One that is already in effect succeeds.
 // Variants are part of the wire format: add new ones at the end.
@@ -48,7 +58,7 @@ pub enum Change {
 
 /// An action for the runtime of a [`Service`] to perform. `T` is the tag of a request.
 #[must_use]
-pub enum Output<M: ServiceMachine, T> {
+pub enum Output<M: Application, T> {
     /// Send a packet to a member's [address](Service::address). It may be lost, duplicated or reordered.
     Send {
         /// The recipient.
@@ -86,9 +96,9 @@ pub(crate) enum GroupRequest {
 /// One member of a replicated service, with any number of groups.
 ///
 /// Calls queue work and [`poll`](Self::poll) does it. Each request's tag is returned exactly once.
-pub struct Service<M: ServiceMachine, T> {
+pub struct Service<M: Application, T> {
     pub(crate) settings: Settings,
-    pub(crate) host: Host<Deduplicated<M>, RequestTag>,
+    pub(crate) host: Host<Deduplicated<M>, HostTag>,
     origin: Origin,
     /// Identifies this run of the member. It differs after each restart, and in a copy made by disaster recovery.
     pub(crate) incarnation: u64,
@@ -97,17 +107,27 @@ pub struct Service<M: ServiceMachine, T> {
     pub(crate) executor: Executor,
     pub(crate) codec: Codec,
     pub(crate) addresses: AddressBook,
-    gossip_due: Instant,
+    pub(crate) admissions: Admissions,
+    pub(crate) gateway: Gateway<T>,
+    /// The running groups, and when each must next be visited.
+    pub(crate) groups: BTreeMap<GroupId, Group>,
+    pub(crate) wakeups: BTreeSet<(Instant, GroupId)>,
+    /// The attachments of stored groups that are not started yet.
+    attachments: BTreeMap<GroupId, Result<EngineState, String>>,
+    pub(crate) gossip_due: Instant,
     inbox: VecDeque<(ReplicaId, Message, Bytes)>,
     /// The requests that add or remove each group.
     pub(crate) lifecycle: BTreeMap<GroupId, (GroupRequest, T)>,
     pub(crate) outputs: VecDeque<Output<M, T>>,
+    pub(crate) exports: VecDeque<(T, Result<Export<M>, ServiceError>)>,
+    /// The end of the last round has given the host new work.
+    pub(crate) has_host_work: bool,
     /// The host has finished its round of polls, so control must return to the caller.
     is_round_over: bool,
     pub(crate) is_shut_down: bool,
 }
 
-impl<M: ServiceMachine, T> Service<M, T> {
+impl<M: Application, T> Service<M, T> {
     /// Opens a member's disks, blocking on disk I/O. No group runs until [`add_group`](Self::add_group).
     ///
     /// # Errors
@@ -118,41 +138,105 @@ impl<M: ServiceMachine, T> Service<M, T> {
         now: impl Into<Now>,
     ) -> Result<(Self, Storage<D>), StartError> {
         settings.validate()?;
-        let (now, config) = (now.into(), &settings.host);
-        let (host, storage) = Host::open(config.clone(), PeerId(settings.id.0), Vec::new(), disks, now)?;
-        let (origin @ Origin(_, boot), mut outputs) = (storage.snapshots.origin, VecDeque::new());
-        let mut addresses = AddressBook::read(&storage.snapshots.disk)
-            .map_err(|error| outputs.push_back(file_warning("read", &error)))
-            .unwrap_or_default();
-        addresses.configure(&settings, boot.0);
-        let service = Self {
+        let now = now.into();
+        let (host, mut storage) =
+            Host::open(settings.host.clone(), PeerId(settings.id.0), Vec::new(), disks, now)?;
+        Ok((Self::on_host(settings, host, &mut storage.snapshots, now)?, storage))
+    }
+
+    /// Like [`open`](Self::open), with the log in a store of your own.
+    ///
+    /// # Errors
+    /// Those of `open`, or if the store fails or has a damaged value.
+    pub fn open_with_log<L: LogBackend, D: AppendDisk>(
+        settings: Settings,
+        log: L,
+        snapshots: D,
+        now: impl Into<Now>,
+    ) -> Result<(Self, BackendStorage<L, D>), StartError> {
+        settings.validate()?;
+        let now = now.into();
+        let (host, mut storage) =
+            Host::open_with_log(settings.host.clone(), PeerId(settings.id.0), log, snapshots, now)?;
+        Ok((Self::on_host(settings, host, &mut storage.snapshots, now)?, storage))
+    }
+
+    fn on_host<D: AppendDisk>(
+        settings: Settings,
+        host: Host<Deduplicated<M>, HostTag>,
+        snapshots: &mut SnapshotStore<D>,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        let (origin @ Origin(_, boot), config, stored) = (snapshots.origin, &settings.host, host.groups());
+        let addresses = AddressBook::read(&snapshots.disk);
+        let identity = [config.cluster.0, config.seed, boot.0, now.monotonic.0];
+        let mut service = Self {
             host,
             origin,
-            incarnation: xxh3_64(
-                [config.cluster.0, config.seed, boot.0].map(u64::to_le_bytes).as_flattened(),
-            ),
+            incarnation: xxh3_64(identity.map(u64::to_le_bytes).as_flattened()),
             clock: now.monotonic,
             requests: Requests::default(),
             executor: Executor::default(),
-            codec: Codec::new(config.cluster, settings.id),
-            addresses,
+            codec: Codec::new(config, settings.id),
+            addresses: AddressBook::default(),
+            admissions: Self::read_admissions(snapshots, &stored)?,
+            gateway: Gateway::default(),
+            groups: BTreeMap::new(),
+            wakeups: BTreeSet::new(),
+            attachments: attachment::read_all(&snapshots.disk, &stored),
             gossip_due: now.monotonic,
             inbox: VecDeque::new(),
             lifecycle: BTreeMap::new(),
-            outputs,
+            outputs: VecDeque::new(),
+            exports: VecDeque::new(),
+            has_host_work: false,
             is_round_over: false,
             is_shut_down: false,
             settings,
         };
-        Ok((service, storage))
+        match addresses {
+            Ok(addresses) => service.addresses = addresses,
+            Err(error) => service.warn_of_file("read", addresses::FILE, &error),
+        }
+        service.addresses.configure(&service.settings, boot.0);
+        Ok(service)
+    }
+
+    /// Reads the stored floors. That of a group whose log is gone is deleted first, because it must not admit a new log.
+    fn read_admissions<D: AppendDisk>(
+        snapshots: &mut SnapshotStore<D>,
+        stored: &[GroupId],
+    ) -> Result<Admissions, StartError> {
+        let failed = |error| {
+            let file = admission::FILE;
+            StartError::Disk(DiskError::Failed(format!(
+                "snapshots/{file}: {error}; next: check the disk, or empty the directory"
+            )))
+        };
+        let mut floors: BTreeMap<_, _> =
+            files::read(&snapshots.disk, admission::FILE).map_err(failed)?.unwrap_or_default();
+        if floors.extract_if(.., |group, _| stored.binary_search(group).is_err()).count() > 0 {
+            snapshots.replace_file(admission::FILE, &files::encode(&floors)).map_err(failed)?;
+        }
+        Ok(Admissions::new(floors))
     }
 
     /// Starts this member's replica of a new or stored group. Ends with [`Output::Done`].
     pub fn add_group(&mut self, group: GroupId, start: Start, machine: M, tag: T) {
         // A state machine that has stored commands must not get a new log.
         let start = if machine.durable_index() > Some(Index::ZERO) { Start::Resume } else { start };
-        let config = GroupConfig::new(group, self.settings.id, start, Deduplicated::new(machine));
-        self.change_group(group, (GroupRequest::Add, tag), |host| host.add_group(config));
+        let attachment =
+            self.attachments.remove(&group).filter(|_| machine.durable_index().is_some()).transpose();
+        match attachment.and_then(|attachment| Deduplicated::open(machine, attachment)) {
+            Ok(machine) => {
+                let config = GroupConfig::new(group, self.settings.id, start, machine);
+                self.change_group(group, (GroupRequest::Add, tag), |host| host.add_group(config));
+            }
+            Err(reason) => {
+                let result = Err(ServiceError::Refused(format!("{group}: {reason}")));
+                self.outputs.push_back(Output::Done { tag, result });
+            }
+        }
     }
 
     /// Permanently deletes this member's replica of a group; see [`Host::remove_group`]. Ends with [`Output::Done`].
@@ -165,7 +249,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         &mut self,
         group: GroupId,
         (request, tag): (GroupRequest, T),
-        begin: impl FnOnce(&mut Host<Deduplicated<M>, RequestTag>) -> Result<(), StartError>,
+        begin: impl FnOnce(&mut Host<Deduplicated<M>, HostTag>) -> Result<(), StartError>,
     ) {
         let error = if self.is_shut_down {
             ServiceError::NotHere
@@ -182,8 +266,8 @@ impl<M: ServiceMachine, T> Service<M, T> {
     }
 
     /// Applies a command at most once, across any number of leader changes. Ends with [`Output::Reply`].
-    pub fn propose(&mut self, group: GroupId, command: impl AsRef<[u8]>, tag: T) {
-        self.submit_command(group, None, command.as_ref(), tag);
+    pub fn propose(&mut self, group: GroupId, command: impl Encode<M::Command>, tag: T) {
+        self.submit_command(group, Session::Member, command.encode_command(), Caller::Local(tag));
     }
 
     /// Proposes in a client session: within the session timeout, a retry at any member gets the first reply. Increment `sequence` by
@@ -193,20 +277,46 @@ impl<M: ServiceMachine, T> Service<M, T> {
         group: GroupId,
         client: &str,
         sequence: u64,
-        command: impl AsRef<[u8]>,
+        command: impl Encode<M::Command>,
         tag: T,
     ) {
-        self.submit_command(group, Some((client, sequence)), command.as_ref(), tag);
+        let session = self.named_session(client, sequence);
+        self.submit_command(group, session, command.encode_command(), Caller::Local(tag));
+    }
+
+    pub(crate) fn named_session(&self, client: &str, sequence: u64) -> Session {
+        Session::Named {
+            client: client.into(),
+            sequence,
+            acked_below: sequence.saturating_sub(self.settings.session_window - 1),
+        }
+    }
+
+    /// Proposes a command only if this member leads `term`, as an [`Event::Role`] has reported. It is never forwarded, so a deposed
+    /// leader's decision cannot take effect under its successor.
+    pub fn propose_as_leader(
+        &mut self,
+        group: GroupId,
+        term: Term,
+        command: impl Encode<M::Command>,
+        tag: T,
+    ) {
+        self.submit_command(group, Session::Leader(term), command.encode_command(), Caller::Local(tag));
     }
 
     /// Starts a linearizable read of the local replica. Ends with [`Output::Reply`].
     pub fn read(&mut self, group: GroupId, query: M::Query, tag: T) {
-        self.submit(group, Request::Read(query), tag);
+        self.read_with(group, query, ReadConsistency::Linearizable, tag);
+    }
+
+    /// Starts a read of the local replica that may be stale, as far as `consistency` allows. Ends with [`Output::Reply`].
+    pub fn read_with(&mut self, group: GroupId, query: M::Query, consistency: ReadConsistency, tag: T) {
+        self.submit(group, Request::Read(QuestionKind::Query(query), consistency), Caller::Local(tag));
     }
 
     /// Changes a group's members or leader. Ends with [`Output::Done`].
     pub fn change(&mut self, group: GroupId, change: Change, tag: T) {
-        self.submit(group, Request::Write(Operation::Change(change, None), Bytes::new()), tag);
+        self.submit(group, Request::Change(change, None), Caller::Local(tag));
     }
 
     /// Compacts a group's log now.
@@ -225,7 +335,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         packet.truncate(packet.len() - 1);
         let (from, messages) = match kind {
             wire::HOST => return self.host.receive(packet).map(|peer| ReplicaId(peer.0)),
-            wire::SERVICE => self.codec.decode(&packet)?,
+            wire::SERVICE | wire::SERVICE_V2 => self.codec.decode(&packet)?,
             other => return Err(MessageError::Version(other).into()),
         };
         self.inbox.extend(messages.into_iter().map(|(message, body)| (from, message, body)));
@@ -240,15 +350,24 @@ impl<M: ServiceMachine, T> Service<M, T> {
     /// Handles the result of an [`Output::Task`].
     pub fn complete(&mut self, completion: Completion<Deduplicated<M>>) {
         match &*completion.outcome {
-            Outcome::Snapshot(_, SnapshotOutcome::FileReplaced(result))
-                if completion.origin == self.origin =>
-            {
-                self.outputs.extend(
-                    self.addresses.end_write(result.clone()).map(|error| file_warning("write", &error)),
-                );
+            _ if completion.origin != self.origin => {}
+            Outcome::Snapshot(_, SnapshotOutcome::FileReplaced(admission::FILE, result)) => {
+                return self.admissions_stored(result);
             }
-            _ => self.host.complete(completion),
+            Outcome::Snapshot(_, SnapshotOutcome::FileReplaced(name, result)) => {
+                self.addresses.writer.end(result).inspect(|error| self.warn_of_file("write", name, error));
+                return;
+            }
+            Outcome::Snapshot(id, SnapshotOutcome::AttachmentSaved(result)) => {
+                self.groups.entry(*id).and_modify(|group| group.saver.end_write(result.is_ok()));
+                if let Err(error) = result {
+                    self.warn_of_file("write", &Attachment::file_name(*id), error);
+                }
+                self.wakeups.insert((self.clock, *id));
+            }
+            Outcome::Snapshot(..) | Outcome::Log(_) => {}
         }
+        self.host.complete(completion);
     }
 
     /// Handles the result of an [`Output::Apply`].
@@ -260,6 +379,8 @@ impl<M: ServiceMachine, T> Service<M, T> {
     pub fn shut_down(&mut self) {
         self.host.shut_down();
         (self.is_shut_down, self.is_round_over, self.requests.due) = (true, false, Some(self.clock));
+        self.groups.clear();
+        self.serve_all_subscribers();
         let tags = mem::take(&mut self.lifecycle).into_values();
         self.outputs.extend(tags.map(|(_, tag)| Output::Done { tag, result: Err(ServiceError::Unknown) }));
     }
@@ -270,6 +391,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         let now = now.into();
         self.clock = self.clock.max(now.monotonic);
         while self.outputs.is_empty() && !self.is_round_over {
+            self.has_host_work = false;
             self.handle_messages();
             self.advance_requests();
             match self.host.poll(now) {
@@ -285,13 +407,15 @@ impl<M: ServiceMachine, T> Service<M, T> {
     /// How long to wait at most before polling again, after a poll has returned `None`.
     #[must_use]
     pub fn timeout(&self, now: impl Into<Now>) -> Duration {
-        if !self.inbox.is_empty() || !self.requests.new.is_empty() {
+        if !self.inbox.is_empty() || !self.requests.new.is_empty() || self.has_host_work {
             return Duration::ZERO;
         }
         self.host
             .deadline()
             .into_iter()
             .chain(self.requests.due)
+            .chain(self.admissions.due)
+            .chain(self.wakeups.first().map(|(at, _)| *at))
             .fold(self.gossip_due, Instant::min)
             .since(now.into().monotonic)
     }
@@ -320,6 +444,21 @@ impl<M: ServiceMachine, T> Service<M, T> {
         self.host.machine(group).map(|machine| &machine.inner)
     }
 
+    /// The same with the engine's state, for a simulator.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replicated(&self, group: GroupId) -> Option<&Deduplicated<M>> {
+        self.host.machine(group)
+    }
+
+    pub(crate) fn emit(&mut self, event: Event) {
+        self.outputs.push_back(Output::Event(Box::new(event)));
+    }
+
+    pub(crate) fn warn_of_file(&mut self, verb: &str, name: &str, error: &DiskError) {
+        self.emit(Event::Warning(NO_GROUP, format!("cannot {verb} snapshots/{name}: {error}")));
+    }
+
     fn handle_messages(&mut self) {
         while let Some((from, message, body)) = self.inbox.pop_front() {
             match message {
@@ -328,11 +467,18 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 }
                 Message::Response(call, outcome) => self.on_attempt_result(call, outcome, &body),
                 Message::Addresses(entries) => self.addresses.merge(from, entries),
+                Message::Status(group, status) => self.on_status(from, group, status),
+                Message::Admit(group, incarnation) => self.on_admit(from, group, incarnation),
+                Message::Verdict(group, incarnation, verdict) => {
+                    self.on_verdict(from, group, incarnation, verdict)
+                }
+                Message::Removed(group, index) => self.on_removed(group, index),
+                Message::ClientAddress(address) => _ = self.gateway.addresses.insert(from, address),
             }
         }
     }
 
-    fn on_action(&mut self, action: Action<Deduplicated<M>, RequestTag, PeerId>) {
+    fn on_action(&mut self, action: Action<Deduplicated<M>, HostTag, PeerId>) {
         let output = match action {
             Action::Reply { tag, result } => return self.on_answer(tag, result),
             Action::Reconfigured { tag, result } => return self.on_changed(tag, result),
@@ -351,7 +497,8 @@ impl<M: ServiceMachine, T> Service<M, T> {
 
     fn on_event(&mut self, event: &Event) {
         let (group, result) = match event {
-            Event::Role(..) => {
+            Event::Role(group, _) => {
+                self.wakeups.insert((self.clock, *group));
                 // The elections of many groups share one pass over the requests.
                 self.requests.due =
                     self.requests.due.map(|due| due.min(self.clock + Duration::from_millis(1)));
@@ -362,14 +509,17 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 return;
             }
             Event::GroupAdded(group) => {
-                // Without a checkpoint, a restart could not recompute the replies to the commands that the state machine has stored.
-                if self.machine(*group).is_some_and(|machine| machine.durable_index() == Some(Index::ZERO)) {
-                    self.host.compact(*group);
-                }
+                self.groups.insert(*group, Group::default());
+                self.begin_admission(*group);
+                self.visit(*group, None);
                 self.gossip_due = self.clock;
                 (group, Ok(()))
             }
-            Event::GroupRemoved(group) => (group, Ok(())),
+            Event::GroupRemoved(group) => {
+                self.groups.remove(group);
+                self.admissions.forget(*group);
+                (group, Ok(()))
+            }
             // The next start finishes the removal.
             Event::Failed(group, _)
                 if matches!(self.lifecycle.get(group), Some((GroupRequest::Remove, _))) =>
@@ -384,60 +534,70 @@ impl<M: ServiceMachine, T> Service<M, T> {
 
     fn end_round(&mut self) {
         self.is_round_over = true;
+        while let Some(mut task) = self.host.poll_apply() {
+            self.visit(task.group(), Some(task.parts().0));
+            self.outputs.push_back(Output::Apply(task));
+        }
+        while let Some(group) = self.host.engine().next_changed() {
+            self.visit(group, None);
+        }
+        self.wake_groups();
+        self.ask_for_admission();
         if self.gossip_due <= self.clock {
             self.gossip();
         }
         while let Some((to, packet)) = self.codec.pop() {
             self.outputs.push_back(Output::Send { to, packet });
         }
-        while let Some(task) = self.host.poll_apply() {
-            self.outputs.push_back(Output::Apply(task));
-        }
-        if let Some(bytes) = self.addresses.begin_write() {
-            let job = Box::new(SnapshotJob::ReplaceFile(addresses::FILE, bytes));
-            self.outputs.push_back(Output::Task(Task::Snapshot(SnapshotTask {
-                origin: self.origin,
-                group: NO_GROUP,
-                job,
-            })));
+        let writes = [
+            (addresses::FILE, self.addresses.begin_write()),
+            (admission::FILE, self.admissions.begin_write()),
+        ];
+        for (name, bytes) in writes.into_iter().filter_map(|(name, bytes)| Some((name, bytes?))) {
+            let job = Box::new(SnapshotJob::ReplaceFile(name, bytes));
+            let task = SnapshotTask { origin: self.origin, group: NO_GROUP, job };
+            self.outputs.push_back(Output::Task(Task::Snapshot(task)));
         }
     }
 
-    /// Sends the known addresses of all local groups' members to each of those members.
+    /// Sends the known addresses of all local groups' members to each of those members, and each group's status to its own.
     fn gossip(&mut self) {
         self.gossip_due = self.clock + self.settings.host.timing.election;
-        self.addresses.retry_write();
+        self.addresses.writer.retry();
+        self.admissions.writer.retry();
+        self.serve_all_subscribers();
         let mut members = BTreeSet::from([self.settings.id]);
-        for replica in self.host.groups().into_iter().filter_map(|group| self.host.replica(group)) {
+        for group in self.host.groups() {
+            let Some(replica) = self.host.replica(group) else { continue };
             members.extend(replica.configuration().members());
             match replica.role().leader {
                 Some(leader) => members.extend([leader]),
                 // Without a leader, the replica's configuration may be stale.
                 None => members.extend(self.settings.addresses.keys()),
             }
+            // A machine's own storage may have flushed without a new entry.
+            self.visit(group, None);
+            self.send_status(group);
         }
-        let message = Message::Addresses(self.addresses.select(members.iter().copied()));
-        members
-            .into_iter()
-            .filter(|id| *id != self.settings.id)
-            .for_each(|id| self.codec.push(id, &message, &[]));
+        let known = self.addresses.select(members.iter().copied());
+        let addresses = known.chunks(ADDRESSES_PER_MESSAGE).map(|some| Message::Addresses(some.to_vec()));
+        let own = self.gateway.addresses.get(&self.settings.id).cloned();
+        for message in addresses.chain(own.map(Message::ClientAddress)) {
+            members
+                .iter()
+                .filter(|id| **id != self.settings.id)
+                .for_each(|id| self.codec.push(*id, &message, &[]));
+        }
     }
 }
 
-fn file_warning<M: ServiceMachine, T>(verb: &str, error: &DiskError) -> Output<M, T> {
-    Output::Event(Box::new(Event::Warning(
-        NO_GROUP,
-        format!("cannot {verb} the file of members' addresses: {error}"),
-    )))
-}
-
-impl<M: ServiceMachine, T> fmt::Debug for Service<M, T> {
+impl<M: Application, T> fmt::Debug for Service<M, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Service").field(&self.host).finish()
     }
 }
 
-impl<M: ServiceMachine, T> fmt::Debug for Output<M, T> {
+impl<M: Application, T> fmt::Debug for Output<M, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Send { to, packet } => write!(f, "Send({to:?}, {} bytes)", packet.len()),

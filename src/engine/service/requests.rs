@@ -1,41 +1,69 @@
 //! The requester's side: forwards each request to the leader, and retries with backoff until it has a result or times out.
 
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, BTreeSet, VecDeque},
+    format,
+    string::String,
     vec::Vec,
 };
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{Instant, RoleKind, Term};
-use kotoba_host::{GroupId, ReadMode, ReplicaId, Response};
+use kotoba_host::{GroupId, Index, ReadMode, ReplicaId, Response};
 
 use crate::{
-    Change, Output, Service, ServiceError, ServiceMachine,
-    executor::RequestTag,
+    Change, Export, Output, ReadConsistency, Service, ServiceError,
+    application::Application,
+    executor::{HostTag, RequestTag},
+    machine::{AnswerKind, Question, QuestionKind},
     member::GroupRequest,
-    serialized::{append, decode},
-    sessions::{MEMBER, NAMED, RequestId},
+    serialized::{append, decode, encode},
+    state::entry::{MEMBER, NAMED, RequestId, STAMP_BYTES_MAX},
     wire::{AttemptResult, CallId, Message, Operation},
 };
 
 const CLIENT_BYTES_MAX: usize = 256;
-/// The longest encoding of a `Stamp`.
-const STAMP_BYTES_MAX: u64 = 31;
+/// The longest encoding of a `RequestId` without a client's name, and of a member's key.
+const REQUEST_ID_BYTES_MAX: usize = 23;
+const MEMBER_KEY_BYTES_MAX: usize = 30;
 /// The retry timeout starts at half an election timeout, and doubles this many times.
 const BACKOFF_STEPS: u32 = 2;
 /// The pause after a refusal grows by a heartbeat with each attempt.
 const PAUSE_HEARTBEATS_MAX: u32 = 4;
 
 pub(crate) enum Request<Q> {
-    Read(Q),
-    Write(Operation, Bytes),
+    Read(QuestionKind<Q>, ReadConsistency),
+    Propose(Session, Bytes),
+    /// With the leader that first received it.
+    Change(Change, Option<ReplicaId>),
+}
+
+/// The session of a command.
+pub(crate) enum Session {
+    /// This member's own.
+    Member,
+    /// This member's own, and only while it leads this term.
+    Leader(Term),
+    Named {
+        client: Box<str>,
+        sequence: u64,
+        acked_below: u64,
+    },
+}
+
+/// A request's tag, and the way by which its result leaves the service.
+pub(crate) enum Caller<T> {
+    Local(T),
+    Client(T),
+    Export(T),
 }
 
 impl<Q> Request<Q> {
     fn bytes(&self) -> usize {
         match self {
-            Self::Read(_) => 0,
-            Self::Write(_, body) => body.len(),
+            Self::Propose(_, command) => command.len() + REQUEST_ID_BYTES_MAX,
+            Self::Read(..) | Self::Change(..) => 0,
         }
     }
 }
@@ -43,7 +71,7 @@ impl<Q> Request<Q> {
 struct Pending<Q, T> {
     group: GroupId,
     request: Request<Q>,
-    tag: T,
+    caller: Caller<T>,
     /// Set by the first attempt, since only `poll` knows the time.
     deadline: Option<Instant>,
     /// The leader of the last attempt.
@@ -79,60 +107,62 @@ impl<Q, T> Default for Requests<Q, T> {
     }
 }
 
-impl<M: ServiceMachine, T> Service<M, T> {
-    /// Queues a command in a client's session, or else in this member's.
+impl<M: Application, T> Service<M, T> {
+    /// Queues an encoded command, unless it is invalid.
     pub(crate) fn submit_command(
         &mut self,
         group: GroupId,
-        client: Option<(&str, u64)>,
-        command: &[u8],
-        tag: T,
+        session: Session,
+        command: Result<Bytes, String>,
+        caller: Caller<T>,
     ) {
-        let (mut key, serial) = (Vec::new(), self.requests.last_serial + 1);
-        let (sequence, acked_below) = if let Some((name, sequence)) = client {
-            key.extend([NAMED].iter().chain(name.as_bytes()));
-            (sequence, sequence.saturating_sub(self.settings.session_window - 1))
-        } else {
-            append(&mut key, &(MEMBER, self.settings.id, self.incarnation));
-            let oldest = self.requests.unacked.range((group, 0)..(group, serial)).next();
-            (serial, oldest.filter(|_| !mutant!(PendingCommandsAcked)).map_or(serial, |(_, oldest)| *oldest))
+        let (key_bytes, sequence) = match &session {
+            Session::Named { client, sequence, .. } => (client.len(), *sequence),
+            Session::Member | Session::Leader(_) => (MEMBER_KEY_BYTES_MAX, 0),
         };
-        let mut body = Vec::with_capacity(key.len() + command.len() + 24);
-        append(&mut body, &RequestId { client: &key, sequence, acked_below });
-        body.extend_from_slice(command);
-        let refusal = if !(1..=CLIENT_BYTES_MAX).contains(&(key.len() - 1)) {
-            "a client's name must have 1 to 256 bytes"
-        } else if sequence == u64::MAX {
-            "a sequence number must be less than u64::MAX"
-        } else if body.len() as u64 + STAMP_BYTES_MAX > self.settings.host.limits.uncommitted_bytes {
-            "the command exceeds host.limits.uncommitted_bytes; split it"
-        } else {
-            self.requests.unacked.extend(client.is_none().then_some((group, serial)));
-            return self.submit(group, Request::Write(Operation::Propose, body.into()), tag);
+        let room = self
+            .settings
+            .host
+            .command_bytes()
+            .saturating_sub((STAMP_BYTES_MAX + REQUEST_ID_BYTES_MAX + key_bytes) as u64);
+        let refusal = match command {
+            Err(reason) => format!("the command is invalid: {reason}"),
+            Ok(_) if !(1..=CLIENT_BYTES_MAX).contains(&key_bytes) => {
+                "a client's name must have 1 to 256 bytes".into()
+            }
+            Ok(_) if sequence == u64::MAX => "a sequence number must be less than u64::MAX".into(),
+            Ok(command) if command.len() as u64 > room => format!(
+                "the command has {} bytes, but host.limits.uncommitted_bytes and host.packet_bytes allow {room}; split it",
+                command.len()
+            ),
+            Ok(command) => {
+                if !matches!(session, Session::Named { .. }) {
+                    self.requests.unacked.insert((group, self.requests.last_serial + 1));
+                }
+                return self.submit(group, Request::Propose(session, command), caller);
+            }
         };
-        self.outputs.push_back(Output::Reply { tag, result: Err(ServiceError::Refused(refusal.into())) });
+        self.report_error(group, caller, ServiceError::Refused(refusal));
     }
 
-    pub(crate) fn submit(&mut self, group: GroupId, request: Request<M::Query>, tag: T) {
+    pub(crate) fn submit(&mut self, group: GroupId, request: Request<M::Query>, caller: Caller<T>) {
         let requests = &mut self.requests;
         requests.last_serial += 1;
         let is_full = requests.pending.len() >= self.settings.requests_max
             || request.bytes() > 0 && requests.bytes > self.settings.request_bytes_max;
         requests.bytes += request.bytes();
         let (serial, error) = (requests.last_serial, ServiceError::Unavailable);
-        requests.pending.insert(
-            serial,
-            Pending {
-                group,
-                request,
-                tag,
-                deadline: None,
-                target: None,
-                retry_at: Instant(0),
-                resends: 0,
-                error,
-            },
-        );
+        let pending = Pending {
+            group,
+            request,
+            caller,
+            deadline: None,
+            target: None,
+            retry_at: Instant(0),
+            resends: 0,
+            error,
+        };
+        requests.pending.insert(serial, pending);
         if is_full {
             return self.fail(serial, ServiceError::Busy);
         }
@@ -158,26 +188,41 @@ impl<M: ServiceMachine, T> Service<M, T> {
         let (group, call) = (pending.group, CallId { incarnation: self.incarnation, serial });
         let request_tag = RequestTag { requester: own, call, group };
         let timeout = match pending.request {
-            Request::Write(Operation::Change(Change::AddVoter(..), _), _) => config.catch_up_timeout,
-            Request::Read(_) | Request::Write(..) => config.request_timeout,
+            Request::Change(Change::AddVoter(..), _) => config.catch_up_timeout,
+            Request::Read(..) | Request::Propose(..) | Request::Change(..) => config.request_timeout,
         };
-        let role = self
-            .host
-            .replica(group)
-            .map(|replica| replica.role())
-            .filter(|it| it.role != RoleKind::Faulted && !self.is_shut_down);
+        let is_removed = self.groups.get(&group).is_some_and(|group| group.is_removed());
+        let role = self.host.replica(group).map(|replica| replica.role());
+        let role = role.filter(|it| it.role != RoleKind::Faulted && !self.is_shut_down && !is_removed);
+        let target = role.and_then(|role| Some((role.leader?, role.term)));
         let is_starting = matches!(self.lifecycle.get(&group), Some((GroupRequest::Add, _)));
-        if role.is_none() && !is_starting || *pending.deadline.get_or_insert(now + timeout) <= now {
+        let is_deposed = matches!(pending.request, Request::Propose(Session::Leader(term), _) if target != Some((own, term)))
+            && !mutant!(LeaderOnlyCommandForwarded);
+        if is_removed && matches!(pending.request, Request::Change(Change::Remove(id), _) if id == own) {
+            return self.on_attempt_result(call, AttemptResult::Done(Index::ZERO), &[]);
+        }
+        if role.is_none() && !is_starting
+            || is_deposed
+            || *pending.deadline.get_or_insert(now + timeout) <= now
+        {
             let error = match (&pending.request, &pending.error) {
-                (Request::Write(..), _) if self.executor.is_running(request_tag) => ServiceError::Unknown,
+                (Request::Propose(..) | Request::Change(..), _) if self.executor.is_running(request_tag) => {
+                    ServiceError::Unknown
+                }
                 (_, error) if role.is_some() || *error == ServiceError::Unknown => error.clone(),
                 _ => ServiceError::NotHere,
             };
             return self.fail(serial, error);
         }
-        let Some(target @ (leader, term)) = role.and_then(|role| Some((role.leader?, role.term))) else {
-            return;
+        let Some(floor) = self.admissions.floor(group).filter(|_| role.is_some()) else { return };
+        let at_least = match pending.request {
+            Request::Read(_, ReadConsistency::AtLeast(index)) => Some(index.max(floor.index)),
+            Request::Read(_, ReadConsistency::Stale) => Some(floor.index),
+            Request::Read(_, ReadConsistency::Linearizable) | Request::Propose(..) | Request::Change(..) => {
+                None
+            }
         };
+        let Some(target @ (leader, term)) = target.or(at_least.map(|_| (own, Term(0)))) else { return };
         if pending.target.replace(target) != Some(target) {
             pending.resends = 0;
         } else if now < pending.retry_at {
@@ -185,44 +230,70 @@ impl<M: ServiceMachine, T> Service<M, T> {
         }
         pending.retry_at = now + config.timing.election / 2 * (1 << pending.resends.min(BACKOFF_STEPS));
         pending.resends += 1;
-        match &mut pending.request {
-            Request::Read(query) if self.executor.begin_read(request_tag) => {
-                self.host.read(group, query.clone(), ReadMode::Lease, request_tag);
+        let (operation, body) = match &mut pending.request {
+            Request::Read(question, _) => {
+                if self.executor.begin_read(request_tag) {
+                    let (question, tag) = (Question(question.clone()), HostTag::Request(request_tag));
+                    match at_least {
+                        Some(index) => self.host.read_local(group, question, index, tag),
+                        None => self.host.read(group, question, ReadMode::Lease, tag),
+                    }
+                }
+                return;
             }
-            Request::Read(_) => {}
-            Request::Write(operation, body) => {
-                if let Operation::Change(_, first @ None) = operation {
-                    *first = Some(leader);
-                }
-                let (operation, body) = (operation.clone(), body.clone());
-                if leader == own {
-                    return self.execute(request_tag, term, operation, &body);
-                }
-                // Even after a refusal, a duplicate of the packet may take effect.
-                if !mutant!(ForwardTimeoutReportedRefused) {
-                    pending.error = ServiceError::Unknown;
-                }
-                self.codec.push(leader, &Message::Request(call, group, term, operation), &body);
+            Request::Change(change, first) => {
+                (Operation::Change(change.clone(), Some(*first.get_or_insert(leader))), Vec::new())
             }
+            Request::Propose(Session::Named { client, sequence, acked_below }, command) => {
+                let key = [&[NAMED], client.as_bytes()].concat();
+                let id = RequestId { client: &key, sequence: *sequence, acked_below: *acked_below };
+                (Operation::Propose, id.with_command(command))
+            }
+            Request::Propose(Session::Member | Session::Leader(_), command) => {
+                // A member that has lost its disk counts its starts anew, but gets another floor.
+                let salt = if mutant!(EmptiedMemberReusesSession) { 0 } else { floor.index.0 };
+                let mut key = Vec::with_capacity(MEMBER_KEY_BYTES_MAX);
+                append(&mut key, &(MEMBER, own, self.incarnation ^ salt));
+                let oldest = self.requests.unacked.range((group, 0)..(group, serial)).next();
+                let acked_below =
+                    oldest.filter(|_| !mutant!(PendingCommandsAcked)).map_or(serial, |(_, oldest)| *oldest);
+                (
+                    Operation::Propose,
+                    RequestId { client: &key, sequence: serial, acked_below }.with_command(command),
+                )
+            }
+        };
+        if leader == own {
+            return self.execute(request_tag, term, operation, &body);
         }
+        // Even after a refusal, a duplicate of the packet may take effect.
+        if !mutant!(ForwardTimeoutReportedRefused) {
+            pending.error = ServiceError::Unknown;
+        }
+        self.codec.push(leader, &Message::Request(call, group, term, operation), &body);
     }
 
     pub(crate) fn on_attempt_result(&mut self, call: CallId, outcome: AttemptResult, body: &[u8]) {
         let is_own = call.incarnation == self.incarnation || mutant!(StaleIncarnationReplyAccepted);
         let Some(pending) = self.requests.pending.get_mut(&call.serial).filter(|_| is_own) else { return };
         match outcome {
-            AttemptResult::Done(_) if matches!(pending.request, Request::Write(Operation::Change(..), _)) => {
-                let done = self
-                    .requests
-                    .pending
-                    .remove(&call.serial)
-                    .map(|it| Output::Done { tag: it.tag, result: Ok(()) });
-                self.outputs.extend(done);
-            }
-            AttemptResult::Done(index) => self.finish(
-                call.serial,
-                decode(body).map(|value| Response { index, value }).map_err(ServiceError::BadReply),
-            ),
+            AttemptResult::Done(index) => match self.take_request(call.serial) {
+                Some(Pending { request: Request::Change(..), caller: Caller::Local(tag), .. }) => {
+                    self.outputs.push_back(Output::Done { tag, result: Ok(()) });
+                }
+                Some(Pending { group, caller: Caller::Client(tag), .. }) => {
+                    self.respond_to_client(group, tag, Ok((index, body)))
+                }
+                Some(Pending { caller: Caller::Local(tag), .. }) => {
+                    let result =
+                        decode(body).map(|value| Response { index, value }).map_err(ServiceError::BadReply);
+                    self.outputs.push_back(Output::Reply { tag, result });
+                }
+                Some(Pending { group, caller, .. }) => {
+                    self.report_error(group, caller, ServiceError::Unavailable)
+                }
+                None => {}
+            },
             AttemptResult::Failed(error) => self.fail(call.serial, error),
             AttemptResult::Retry(error) => {
                 pending.retry_at = self.clock
@@ -235,17 +306,54 @@ impl<M: ServiceMachine, T> Service<M, T> {
         }
     }
 
-    fn fail(&mut self, serial: u64, error: ServiceError) {
-        self.finish(serial, Err(error));
+    /// Ends a read with the local replica's answer.
+    pub(crate) fn finish_read(
+        &mut self,
+        serial: u64,
+        index: Index,
+        answer: AnswerKind<M::Reply, M::Snapshot>,
+    ) {
+        let Some(Pending { group, caller, .. }) = self.take_request(serial) else { return };
+        match (self.groups.get(&group).and_then(|group| group.suspension()), answer, caller) {
+            (Some(error), _, caller) | (None, AnswerKind::Query(Err(error)), caller) => {
+                self.report_error(group, caller, error)
+            }
+            (None, AnswerKind::Query(Ok(value)), Caller::Local(tag)) => {
+                self.outputs.push_back(Output::Reply { tag, result: Ok(Response { index, value }) });
+            }
+            (None, AnswerKind::Query(Ok(value)), Caller::Client(tag)) => match encode(&value) {
+                Ok(reply) => self.respond_to_client(group, tag, Ok((index, &reply))),
+                Err(reason) => self.respond_to_client(group, tag, Err(ServiceError::Refused(reason))),
+            },
+            (None, AnswerKind::Export(view), Caller::Export(tag)) => {
+                self.exports.push_back((tag, Ok(Export { index, view: *view })))
+            }
+            (None, ..) => unreachable!("a question gets its own kind of answer"),
+        }
     }
 
-    pub(crate) fn finish(&mut self, serial: u64, result: Result<Response<M::Reply>, ServiceError>) {
-        let Some(Pending { group, request, tag, .. }) = self.requests.pending.remove(&serial) else { return };
-        self.requests.unacked.remove(&(group, serial));
-        self.requests.bytes -= request.bytes();
-        self.outputs.push_back(match request {
-            Request::Write(Operation::Change(..), _) => Output::Done { tag, result: result.map(drop) },
-            Request::Read(_) | Request::Write(Operation::Propose, _) => Output::Reply { tag, result },
-        });
+    fn fail(&mut self, serial: u64, error: ServiceError) {
+        match self.take_request(serial) {
+            Some(Pending { request: Request::Change(..), caller: Caller::Local(tag), .. }) => {
+                self.outputs.push_back(Output::Done { tag, result: Err(error) });
+            }
+            Some(Pending { group, caller, .. }) => self.report_error(group, caller, error),
+            None => {}
+        }
+    }
+
+    fn report_error(&mut self, group: GroupId, caller: Caller<T>, error: ServiceError) {
+        match caller {
+            Caller::Local(tag) => self.outputs.push_back(Output::Reply { tag, result: Err(error) }),
+            Caller::Client(tag) => self.respond_to_client(group, tag, Err(error)),
+            Caller::Export(tag) => self.exports.push_back((tag, Err(error))),
+        }
+    }
+
+    fn take_request(&mut self, serial: u64) -> Option<Pending<M::Query, T>> {
+        let pending = self.requests.pending.remove(&serial)?;
+        self.requests.unacked.remove(&(pending.group, serial));
+        self.requests.bytes -= pending.request.bytes();
+        Some(pending)
     }
 }

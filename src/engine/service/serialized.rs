@@ -46,3 +46,8 @@ pub(crate) fn decode<S: DeserializeOwned>(bytes: &[u8]) -> Result<S, String> {
 pub(crate) fn append(out: &mut Vec<u8>, value: &impl Serialize) {
     postcard::to_extend(value, out).expect("postcard encodes plain data");
 }
+
+/// Encodes one of this crate's own types.
+pub(crate) fn to_vec(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_vec(value).expect("postcard encodes plain data")
+}

@@ -12,7 +12,7 @@ const CLUSTER_MARK: u16 = 0x5e4c;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Settings {
-    /// This member's replica id in all its groups. Never reuse the id of a member whose data is lost.
+    /// This member's replica id in all its groups.
     pub id: ReplicaId,
     /// The addresses of this member and of the initial members. New and changed addresses are learned and stored.
     pub addresses: BTreeMap<ReplicaId, String>,
@@ -28,6 +28,13 @@ pub struct Settings {
     pub requests_max: usize,
     /// New commands are rejected while this member's pending commands have more bytes than this. Default: 64 MiB.
     pub request_bytes_max: usize,
+    /// The memory of each group for its latest events, from which subscribers resume. Default: 16 MiB.
+    pub event_bytes: usize,
+    /// How often a busy group compares its replicas' replies and digests; `None` turns that off. At least an election timeout. Default: 1 s.
+    pub check_interval: Option<Duration>,
+    /// Founds a new group without waiting for more than a majority of its founders. A member that has lost its directory may then undo
+    /// committed writes, so set this for the first start only. Default: false.
+    pub danger_found_with_majority: bool,
 }
 
 impl Settings {
@@ -51,6 +58,9 @@ impl Settings {
             sessions_max: 1 << 16,
             requests_max: 1 << 16,
             request_bytes_max: 64 << 20,
+            event_bytes: 16 << 20,
+            check_interval: Some(Duration::from_secs(1)),
+            danger_found_with_majority: false,
         }
     }
 

@@ -1,22 +1,29 @@
 //! The packets between the members of a service. `docs/engine/host.md` has the byte layout. Variants are only added at the end.
 
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
+    string::String,
     vec::Vec,
 };
+use core::mem;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{MessageError, Term};
-use kotoba_host::{ClusterId, GroupId, Index, PacketError, PeerId, ReplicaId};
+use kotoba_host::{ClusterId, Config, GroupId, Index, PacketError, PeerId, Position, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, ServiceError, addresses::Address, serialized::append};
+use crate::{
+    Change, ServiceError,
+    addresses::Address,
+    group::status::Status,
+    serialized::{append, to_vec},
+};
 
 /// The last byte of a packet, which tells whether it belongs to the host or to this layer.
 pub(crate) const HOST: u8 = 0;
 pub(crate) const SERVICE: u8 = 1;
-/// A packet is closed once it reaches this size.
-const BATCH_BYTES: usize = 1 << 20;
+/// Messages that release 0.2.1 cannot read travel apart, so that it drops no others with them.
+pub(crate) const SERVICE_V2: u8 = 2;
 
 /// Identifies a request uniquely across all incarnations of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -50,6 +57,26 @@ pub(crate) enum Message {
     Request(CallId, GroupId, Term, Operation),
     Response(CallId, AttemptResult),
     Addresses(Vec<(ReplicaId, Address)>),
+    Status(GroupId, Status),
+    /// A silent replica of this incarnation asks whether it may take part.
+    Admit(GroupId, u64),
+    /// The answer for that incarnation.
+    Verdict(GroupId, u64, Verdict),
+    /// The committed configuration at this index lacks the recipient.
+    Removed(GroupId, Index),
+    /// Where the sender serves clients.
+    ClientAddress(String),
+}
+
+/// What a member tells a silent replica.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Verdict {
+    /// The sender is a founder that has neither voted nor stored an entry. The hash identifies its initial state.
+    Untouched(u64),
+    /// The group has held an election.
+    Exists,
+    /// The entry at this position was committed after the request.
+    Admitted(Position),
 }
 
 /// Batches the messages to each member into packets, and decodes incoming packets.
@@ -57,31 +84,42 @@ pub(crate) enum Message {
 pub(crate) struct Codec {
     cluster: ClusterId,
     own: ReplicaId,
-    open: BTreeMap<ReplicaId, Vec<u8>>,
-    full: VecDeque<(ReplicaId, Vec<u8>)>,
+    /// A packet takes no further message that would make it larger than this.
+    batch_bytes: usize,
+    /// By recipient and last byte.
+    open: BTreeMap<(ReplicaId, u8), Vec<u8>>,
+    full: VecDeque<((ReplicaId, u8), Vec<u8>)>,
 }
 
 impl Codec {
-    pub(crate) fn new(cluster: ClusterId, own: ReplicaId) -> Self {
-        Self { cluster, own, open: BTreeMap::new(), full: VecDeque::new() }
+    pub(crate) fn new(config: &Config, own: ReplicaId) -> Self {
+        let batch_bytes = config.payload_bytes().min(config.limits.append_bytes as usize);
+        Self { cluster: config.cluster, own, batch_bytes, open: BTreeMap::new(), full: VecDeque::new() }
     }
 
     pub(crate) fn push(&mut self, to: ReplicaId, message: &Message, body: &[u8]) {
-        let packet = self.open.entry(to).or_default();
-        if packet.is_empty() {
-            append(packet, &(self.cluster.0, self.own, to));
-        }
+        let kind = match message {
+            Message::Request(..) | Message::Response(..) | Message::Addresses(_) => SERVICE,
+            _ => SERVICE_V2,
+        };
+        let header = || to_vec(&(self.cluster.0, self.own, to));
+        let (is_first, packet) = match self.open.entry((to, kind)) {
+            Entry::Vacant(entry) => (true, entry.insert(header())),
+            Entry::Occupied(entry) => (false, entry.into_mut()),
+        };
+        let start = packet.len();
         append(packet, &(message, body.len()));
-        packet.extend_from_slice(body);
-        if packet.len() >= BATCH_BYTES {
-            self.full.extend(self.open.remove_entry(&to));
+        if !is_first && packet.len() + body.len() > self.batch_bytes {
+            let next = [header(), packet.split_off(start)].concat();
+            self.full.push_back(((to, kind), mem::replace(packet, next)));
         }
+        packet.extend_from_slice(body);
     }
 
     pub(crate) fn pop(&mut self) -> Option<(ReplicaId, Vec<u8>)> {
-        let (to, mut packet) = self.full.pop_front().or_else(|| self.open.pop_first())?;
+        let ((to, kind), mut packet) = self.full.pop_front().or_else(|| self.open.pop_first())?;
         packet.extend(crc32fast::hash(&packet).to_le_bytes());
-        packet.push(SERVICE);
+        packet.push(kind);
         Some((to, packet))
     }
 

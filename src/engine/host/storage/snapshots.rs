@@ -158,6 +158,15 @@ impl<D: AppendDisk> SnapshotStore<D> {
         Completion { origin: task.origin, outcome: Box::new(Outcome::Snapshot(task.group, outcome)) }
     }
 
+    /// Writes a small file of a layer above the host, atomically and durably.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    #[doc(hidden)]
+    pub fn replace_file(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        replace_file(&mut self.disk, name, bytes)
+    }
+
     fn store(
         &mut self,
         mut writer: FileWriter,

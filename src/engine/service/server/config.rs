@@ -50,7 +50,7 @@ impl fmt::Debug for ServerConfig {
     }
 }
 
-/// How members authenticate each other. Anyone who may connect can read and change all data.
+/// How members, or a member and its clients, authenticate each other. Anyone who may connect can read and change all data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Security {
@@ -58,11 +58,11 @@ pub enum Security {
     Loopback,
     /// No authentication, on any address.
     DangerPlaintext,
-    /// Mutual TLS, with PEM files that are read at startup.
+    /// Mutual TLS, with PEM files. New connections use renewed files within a second.
     Tls {
-        /// The certificate authority. It must sign all members' certificates, and no others.
+        /// The certificate authority. That of the members must sign their certificates and no others.
         ca: PathBuf,
-        /// This member's certificate, for the host of its address.
+        /// This side's certificate. A member's names the host of its address.
         certificate: PathBuf,
         /// Its private key.
         key: PathBuf,
@@ -79,6 +79,8 @@ pub enum ServerEvent {
     Unreachable(ReplicaId, String),
     /// A packet was dropped. Repeats are reported every 10 s.
     BadPacket(PacketError),
+    /// The certificate files have changed. If they are unusable for this reason, the earlier ones stay in use.
+    CertificatesRenewed(Result<(), String>),
 }
 
 impl fmt::Display for ServerEvent {
@@ -87,6 +89,10 @@ impl fmt::Display for ServerEvent {
             Self::Host(event) => event.fmt(f),
             Self::Unreachable(id, reason) => write!(f, "member {} is unreachable: {reason}", id.0),
             Self::BadPacket(error) => error.fmt(f),
+            Self::CertificatesRenewed(Ok(())) => f.write_str("new connections use the renewed certificates"),
+            Self::CertificatesRenewed(Err(reason)) => {
+                write!(f, "the earlier certificates stay in use: {reason}")
+            }
         }
     }
 }

@@ -1,8 +1,12 @@
 //! The event loop: a task that owns a [`Service`] and performs its outputs. It has no protocol logic.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
 
-use kotoba_host::{Event, ReplicaId, Response, SharedStorage, StateMachine};
+use kotoba_consensus::raft::{RoleKind, Term};
+use kotoba_host::{Event, GroupId, ReplicaId, Response, SharedStorage};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinError, JoinSet},
@@ -11,22 +15,28 @@ use tokio::{
 
 use super::{
     ServerEvent,
+    clients::lock,
     transport::{Inbound, REPORT_PAUSE, Transport},
 };
-use crate::{Output, Service, ServiceError, ServiceMachine};
+use crate::{Export, Output, Service, ServiceError, application::Application};
 
 /// The capacity of each input channel, and so the most that one iteration drains from it.
 pub(super) const QUEUE_LENGTH: usize = 1024;
 
-pub(super) type Core<M> = Service<M, Responder<<M as StateMachine>::Reply>>;
+pub(super) type Core<M> = Service<M, Responder<M>>;
 pub(super) type Call<M> = Box<dyn FnOnce(&mut Core<M>) + Send>;
 
-pub(super) enum Responder<R> {
-    Reply(oneshot::Sender<Result<Response<R>, ServiceError>>),
+/// The tasks that serve clients; `None` once the member has stopped.
+pub(super) type Listeners = Arc<Mutex<Option<JoinSet<()>>>>;
+
+pub(super) enum Responder<M: Application> {
+    Reply(oneshot::Sender<Result<Response<M::Reply>, ServiceError>>),
     Done(oneshot::Sender<Result<(), ServiceError>>),
+    Served(oneshot::Sender<Vec<u8>>),
+    Export(oneshot::Sender<Result<Export<M>, ServiceError>>),
 }
 
-pub(super) struct Driver<M: ServiceMachine> {
+pub(super) struct Driver<M: Application> {
     pub(super) service: Core<M>,
     pub(super) storage: SharedStorage,
     pub(super) transport: Transport,
@@ -34,6 +44,9 @@ pub(super) struct Driver<M: ServiceMachine> {
     pub(super) on_event: Arc<dyn Fn(&ServerEvent) + Send + Sync>,
     /// The first failure. The sender is dropped last, which signals that the directory and the port are free.
     pub(super) failure: watch::Sender<Option<String>>,
+    /// The groups that this member leads.
+    pub(super) terms_led: watch::Sender<BTreeMap<GroupId, Term>>,
+    pub(super) listeners: Listeners,
     /// Each task returns the call that completes it.
     pub(super) tasks: JoinSet<Call<M>>,
     /// Each member's newest stream.
@@ -41,7 +54,7 @@ pub(super) struct Driver<M: ServiceMachine> {
     pub(super) next_report: Instant,
 }
 
-impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> Driver<M> {
+impl<M: Application<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> Driver<M> {
     pub(super) async fn run(
         mut self,
         mut calls: mpsc::Receiver<Call<M>>,
@@ -73,8 +86,16 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
             while let Some(output) = self.service.poll(self.epoch.elapsed()) {
                 self.perform(output);
             }
+            while let Some((Responder::Served(to), response)) = self.service.poll_served() {
+                _ = to.send(response);
+            }
+            while let Some((Responder::Export(to), result)) = self.service.poll_export() {
+                _ = to.send(result);
+            }
         }
-        drop((calls, inbound));
+        drop((calls, inbound, self.terms_led));
+        let mut listeners = lock(&self.listeners).take().unwrap_or_default();
+        listeners.shutdown().await;
         self.transport.close().await;
         while self.tasks.join_next().await.is_some() {}
         drop((self.service, self.storage));
@@ -113,7 +134,7 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
         }
     }
 
-    fn perform(&mut self, output: Output<M, Responder<M::Reply>>) {
+    fn perform(&mut self, output: Output<M, Responder<M>>) {
         match output {
             Output::Send { to, packet } => {
                 if let Some(address) = self.service.address(to) {
@@ -133,6 +154,16 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
             Output::Event(event) => {
                 if let Event::Failed(..) = *event {
                     self.fail(event.to_string());
+                }
+                if let Event::Role(group, _) | Event::Failed(group, _) | Event::GroupRemoved(group) = *event {
+                    let term = match *event {
+                        Event::Role(_, report) if report.role == RoleKind::Leader => Some(report.term),
+                        _ => None,
+                    };
+                    self.terms_led.send_if_modified(|terms| match term {
+                        Some(term) => terms.insert(group, term) != Some(term),
+                        None => terms.remove(&group).is_some(),
+                    });
                 }
                 (self.on_event)(&ServerEvent::Host(*event));
             }

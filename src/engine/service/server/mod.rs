@@ -1,37 +1,86 @@
 //! [`Server`]: a [`Service`] on tokio and tonic.
 
+mod clients;
 mod config;
 mod driver;
+mod grpc;
+mod leader;
+mod tls;
 mod transport;
 
-use std::{collections::BTreeMap, fmt, panic, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    fs::DirBuilder,
+    os::unix::fs::DirBuilderExt as _,
+    panic,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
-use bytes::Bytes;
-use kotoba_consensus::raft::RoleKind;
-use kotoba_host::{Disks, GroupId, GroupMetrics, ReplicaId, Response, Start};
+use kotoba_consensus::raft::{RoleKind, Term};
+use kotoba_host::{
+    DiskError, Disks, GroupId, GroupMetrics, Index, LogBackend, ReplicaId, Response, SharedStorage,
+    SnapshotError, Start, StartError,
+};
+use kotoba_storage::disk::{OsDisk, ReadDisk as _};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinSet, spawn_blocking},
     time::{Instant, timeout},
 };
 
-pub use self::config::{Security, ServerConfig, ServerError, ServerEvent};
-use self::{
-    driver::{Call, Core, Driver, QUEUE_LENGTH, Responder},
-    transport::{Transport, parse_address},
+pub use self::{
+    clients::ClientService,
+    config::{Security, ServerConfig, ServerError, ServerEvent},
+    leader::Leader,
 };
-use crate::{Change, Service, ServiceError, ServiceMachine};
+use self::{
+    driver::{Call, Core, Driver, Listeners, QUEUE_LENGTH, Responder},
+    grpc::parse_address,
+    tls::Certificates,
+    transport::Transport,
+};
+use crate::{
+    Change, ReadConsistency, Service, ServiceError, Settings,
+    application::{Application, Encode},
+    requests::{Caller, Session},
+};
 
 /// A handle to a running member. Its requests go to one group, initially `GroupId(1)`.
 ///
 /// Clones are cheap, and the member stops when the last one is dropped. Dropping a request's future does not cancel the request.
-pub struct Server<M: ServiceMachine> {
+pub struct Server<M: Application> {
     calls: mpsc::Sender<Call<M>>,
-    failure: watch::Receiver<Option<String>>,
+    shared: Arc<Shared>,
     group: GroupId,
 }
 
-impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> Server<M> {
+struct Shared {
+    failure: watch::Receiver<Option<String>>,
+    terms_led: watch::Receiver<BTreeMap<GroupId, Term>>,
+    certificates: watch::Receiver<Option<Certificates>>,
+    listen: Option<String>,
+    listeners: Listeners,
+    on_event: Arc<dyn Fn(&ServerEvent) + Send + Sync>,
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "an emptied or copied directory must not repeat an incarnation, nor a client a session"
+)]
+fn random() -> u128 {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).expect("the operating system gives random numbers");
+    u128::from_le_bytes(bytes)
+}
+
+async fn blocking<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> R {
+    spawn_blocking(work).await.unwrap_or_else(|error| panic::resume_unwind(error.into_panic()))
+}
+
+impl<M: Application<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> Server<M> {
     /// Starts a member with one group. This call does not wait for the other members; requests do.
     ///
     /// # Errors
@@ -51,30 +100,88 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
     /// # Errors
     /// If a setting, the port, a TLS file or the directory is unusable.
     pub async fn open(config: ServerConfig) -> Result<Self, ServerError> {
+        let open = |settings, disks| {
+            Service::open(settings, disks, Duration::ZERO)
+                .map(|(service, storage)| (service, storage.shared()))
+        };
+        Self::launch(config, open).await
+    }
+
+    /// Like [`open`](Self::open), with the log in a store of your own. The directory keeps the snapshots.
+    ///
+    /// # Errors
+    /// Those of `open`, or if the directory has a built-in log.
+    pub async fn open_with_log(
+        config: ServerConfig,
+        log: impl LogBackend + Send + 'static,
+    ) -> Result<Self, ServerError> {
+        let open = |settings, disks: Disks<OsDisk>| {
+            if !disks.log.list().map_err(StartError::Disk)?.is_empty() {
+                return Err(StartError::Config(
+                    "the directory has a built-in log; use Server::open, or empty the directory",
+                ));
+            }
+            let (service, storage) = Service::open_with_log(settings, log, disks.snapshots, Duration::ZERO)?;
+            Ok((service, storage.shared()))
+        };
+        Self::launch(config, open).await
+    }
+
+    /// Like [`start`](Self::start), for a founder of a new cluster whose initial state is an [`export`](Self::export). All founders need
+    /// the same one. A directory that has data is resumed instead.
+    ///
+    /// # Errors
+    /// Those of `start`, or if the export is missing or damaged.
+    pub async fn import(
+        config: ServerConfig,
+        export: impl Into<PathBuf>,
+        machine: M,
+    ) -> Result<Self, ServerError> {
+        let (settings, directory, export) =
+            (config.settings.clone(), config.directory.clone(), export.into());
+        let import = move || {
+            let failed = |reason: &dyn fmt::Display| {
+                StartError::Disk(DiskError::Failed(format!("{}: {reason}", export.display())))
+            };
+            export.read_dir().map_err(|error| failed(&error))?;
+            let source = OsDisk::open(&export).map_err(|error| failed(&error))?;
+            crate::import(&settings, GroupId(1), &source, Disks::directory(directory)?).map(drop)
+        };
+        blocking(import).await.map_err(ServerError::Start)?;
+        Self::start(config, Start::Resume, machine).await
+    }
+
+    async fn launch(
+        config: ServerConfig,
+        open: impl FnOnce(Settings, Disks<OsDisk>) -> Result<(Core<M>, SharedStorage), StartError>
+        + Send
+        + 'static,
+    ) -> Result<Self, ServerError> {
         config.settings.validate().map_err(ServerError::Start)?;
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "a directory that was copied back must not repeat a session"
-        )]
-        let entropy = getrandom::u64()
-            .map_err(|error| ServerError::Replica(format!("the system gives no random numbers: {error}")))?;
         let ((calls, arriving), (packets, inbound)) =
             (mpsc::channel(QUEUE_LENGTH), mpsc::channel(QUEUE_LENGTH));
-        let transport = Transport::bind(&config, packets).await?;
-        let ServerConfig { mut settings, directory, on_event, .. } = config;
-        settings.host.seed ^= entropy;
-        let opened =
-            spawn_blocking(|| Service::open(settings, Disks::directory(directory)?, Duration::ZERO)).await;
-        let (service, storage) = match opened.unwrap_or_else(|error| panic::resume_unwind(error.into_panic()))
-        {
-            Ok((service, storage)) => (service, storage.shared()),
+        let transport = Transport::bind(&config, packets).await.map_err(ServerError::Network)?;
+        let ServerConfig { mut settings, directory, on_event, listen, .. } = config;
+        settings.host.seed ^= random() as u64;
+        let (service, storage) = match blocking(|| open(settings, Disks::directory(directory)?)).await {
+            Ok(opened) => opened,
             Err(error) => {
                 transport.close().await;
                 return Err(ServerError::Start(error));
             }
         };
-        let ((failure, watcher), epoch) = (watch::channel(None), Instant::now());
-        let (tasks, streams) = (JoinSet::new(), BTreeMap::new());
+        let (failure, terms_led, epoch) =
+            (watch::Sender::default(), watch::Sender::default(), Instant::now());
+        let listeners = Arc::new(Mutex::new(Some(JoinSet::new())));
+        let shared = Shared {
+            failure: failure.subscribe(),
+            terms_led: terms_led.subscribe(),
+            certificates: transport.certificates.clone(),
+            listen,
+            listeners: Arc::clone(&listeners),
+            on_event: Arc::clone(&on_event),
+        };
+        let (tasks, streams, next_report) = (JoinSet::new(), BTreeMap::new(), epoch);
         let driver = Driver {
             service,
             storage,
@@ -82,12 +189,14 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
             epoch,
             on_event,
             failure,
+            terms_led,
+            listeners,
             tasks,
             streams,
-            next_report: epoch,
+            next_report,
         };
         tokio::spawn(driver.run(arriving, inbound));
-        Ok(Self { calls, failure: watcher, group: GroupId(1) })
+        Ok(Self { calls, shared: Arc::new(shared), group: GroupId(1) })
     }
 
     /// A handle to the same member whose requests go to another group.
@@ -100,9 +209,15 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
     ///
     /// # Errors
     /// See [`ServiceError`]. After `Unknown`, another call may apply it twice.
-    pub async fn propose(&self, command: impl AsRef<[u8]>) -> Result<Response<M::Reply>, ServiceError> {
-        let command = Bytes::copy_from_slice(command.as_ref());
-        self.call(|service, group, to| service.propose(group, command, Responder::Reply(to))).await?
+    pub async fn propose(
+        &self,
+        command: impl Encode<M::Command>,
+    ) -> Result<Response<M::Reply>, ServiceError> {
+        let command = command.encode_command();
+        self.call(|service, group, to| {
+            service.submit_command(group, Session::Member, command, Caller::Local(Responder::Reply(to)))
+        })
+        .await?
     }
 
     /// Proposes in a client session: within the session timeout, a retry at any member gets the first reply. Increment `sequence` by
@@ -114,11 +229,16 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
         &self,
         client: &str,
         sequence: u64,
-        command: impl AsRef<[u8]>,
+        command: impl Encode<M::Command>,
     ) -> Result<Response<M::Reply>, ServiceError> {
-        let (client, command) = (client.to_owned(), Bytes::copy_from_slice(command.as_ref()));
+        let (client, command) = (client.to_owned(), command.encode_command());
         self.call(move |service, group, to| {
-            service.propose_once(group, &client, sequence, command, Responder::Reply(to));
+            service.submit_command(
+                group,
+                service.named_session(&client, sequence),
+                command,
+                Caller::Local(Responder::Reply(to)),
+            );
         })
         .await?
     }
@@ -129,6 +249,40 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
     /// See [`ServiceError`].
     pub async fn read(&self, query: M::Query) -> Result<Response<M::Reply>, ServiceError> {
         self.call(|service, group, to| service.read(group, query, Responder::Reply(to))).await?
+    }
+
+    /// A read of the local replica that may be stale, as far as `consistency` allows.
+    ///
+    /// # Errors
+    /// See [`ServiceError`].
+    pub async fn read_with(
+        &self,
+        query: M::Query,
+        consistency: ReadConsistency,
+    ) -> Result<Response<M::Reply>, ServiceError> {
+        self.call(move |service, group, to| {
+            service.read_with(group, query, consistency, Responder::Reply(to))
+        })
+        .await?
+    }
+
+    /// Writes the group's current state into a new or empty directory, while the group goes on. Returns the last entry that it includes.
+    ///
+    /// # Errors
+    /// Those of a read, or `Refused` if the directory cannot be written.
+    pub async fn export(&self, directory: impl AsRef<Path>) -> Result<Index, ServiceError> {
+        let directory = directory.as_ref().to_owned();
+        let export = self.call(|service, group, to| service.export(group, Responder::Export(to))).await??;
+        blocking(move || {
+            let write = || -> Result<_, SnapshotError> {
+                DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+                export.write(&mut OsDisk::open(&std::path::absolute(&directory)?)?)
+            };
+            write().map_err(|error| {
+                ServiceError::Refused(format!("cannot export to {}: {error}", directory.display()))
+            })
+        })
+        .await
     }
 
     /// Changes the group's members or leader.
@@ -184,8 +338,14 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
 
     /// Waits until a replica has failed, in recovery or later, or the member has stopped. Report the error and restart.
     pub async fn failure(&self) -> ServerError {
-        let reason =
-            self.failure.clone().wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+        let reason = self
+            .shared
+            .failure
+            .clone()
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|reason| reason.clone());
         ServerError::Replica(reason.unwrap_or_else(|| "the member has shut down or panicked".into()))
     }
 
@@ -211,7 +371,7 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
             _ = timeout(election, all).await;
         }
         _ = self.calls.send(Box::new(Service::shut_down)).await;
-        _ = self.failure.clone().wait_for(|_| false).await;
+        _ = self.shared.failure.clone().wait_for(|_| false).await;
     }
 
     async fn call<R: Send + 'static>(
@@ -227,13 +387,13 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
     }
 }
 
-impl<M: ServiceMachine> Clone for Server<M> {
+impl<M: Application> Clone for Server<M> {
     fn clone(&self) -> Self {
-        Self { calls: self.calls.clone(), failure: self.failure.clone(), group: self.group }
+        Self { calls: self.calls.clone(), shared: Arc::clone(&self.shared), group: self.group }
     }
 }
 
-impl<M: ServiceMachine> fmt::Debug for Server<M> {
+impl<M: Application> fmt::Debug for Server<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Server").field("group", &self.group).finish_non_exhaustive()
     }

@@ -1,0 +1,62 @@
+//! The requests and responses between a client and a member. Variants are only added at the end.
+
+use alloc::{string::String, vec::Vec};
+
+use kotoba_host::{GroupId, Index};
+use serde::{Deserialize, Serialize};
+
+use crate::ServiceError;
+
+/// How fresh the state of a read must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ReadConsistency {
+    /// It includes every command that had completed when the read began.
+    Linearizable,
+    /// It includes the entry at this index, such as that of an earlier response. The leader is not asked.
+    AtLeast(Index),
+    /// Whatever the member has applied, even without a majority.
+    Stale,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Request<'a> {
+    /// Known after the first response. Another cluster may have taken over an address since.
+    pub(crate) cluster: Option<u64>,
+    pub(crate) group: GroupId,
+    #[serde(borrow)]
+    pub(crate) call: Call<'a>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Call<'a> {
+    Discover,
+    Propose {
+        client: &'a str,
+        sequence: u64,
+        acked_below: u64,
+        command: &'a [u8],
+    },
+    Read(ReadConsistency, &'a [u8]),
+    /// The reply lists pairs of an index and an event. The member waits a while for the first.
+    EventsAfter(Index),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Reply<'a> {
+    /// Left out by a leader that has succeeded.
+    pub(crate) topology: Option<Topology>,
+    #[serde(borrow)]
+    pub(crate) result: Result<(Index, &'a [u8]), ServiceError>,
+}
+
+/// A member's view of its group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Topology {
+    pub(crate) cluster: u64,
+    /// Addresses for clients.
+    pub(crate) leader: Option<String>,
+    pub(crate) members: Vec<String>,
+    pub(crate) session_window: u64,
+    pub(crate) election_ms: u64,
+}
