@@ -1,4 +1,4 @@
-//! The command line of both servers.
+//! The command line of the server.
 
 use std::{
     collections::BTreeMap,

@@ -5,7 +5,7 @@
 //! $ cargo run --no-default-features --features disk --example kv_threads -- --help   # a cluster of your own
 //! ```
 //!
-//! One thread owns the [`Member`] and never waits for a disk or a socket. `tokio.rs` is the same server on tokio.
+//! One thread owns the [`Member`] and never waits for a disk or a socket.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line program")]
 #![allow(clippy::disallowed_methods, reason = "threads and clocks belong to the application")]
 

@@ -1,4 +1,4 @@
-//! Checks real processes of the key-value examples, on Linux. `.ci/embedding` runs it.
+//! Checks real processes of the key-value example, on Linux. `.ci/embedding` runs it.
 //!
 //! Every step waits for progress, never for a fixed time, so a busy machine only makes it slower.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line program")]
