@@ -34,6 +34,9 @@ enum Suite {
     /// Three running processes, beside three of etcd where that is installed
     #[cfg(feature = "clusters")]
     Cluster(cluster::Options),
+    /// The example that speaks etcd's API, beside etcd: writes, reads and restarts
+    #[cfg(feature = "clusters")]
+    Service(cluster::service::Options),
     /// How long nobody acknowledges a write after a leader was killed, there as well
     #[cfg(feature = "clusters")]
     Failover(cluster::failover::Options),
@@ -43,9 +46,6 @@ enum Suite {
     #[command(hide = true)]
     #[cfg(feature = "clusters")]
     FloorNode(cluster::FloorNode),
-    #[command(hide = true)]
-    #[cfg(feature = "clusters")]
-    ServiceNode(cluster::service::Node),
     /// How the cost of an entry grows with replicas, groups and state
     #[cfg(feature = "full")]
     Scale(scale::Options),
@@ -74,7 +74,7 @@ fn main() -> anyhow::Result<()> {
         #[cfg(feature = "clusters")]
         Suite::FloorNode(node) => cluster::run_floor_node(&node),
         #[cfg(feature = "clusters")]
-        Suite::ServiceNode(node) => cluster::service::run(node),
+        Suite::Service(options) => cluster::service::run(&options),
         #[cfg(feature = "full")]
         Suite::Scale(options) => scale::run(&options),
     }

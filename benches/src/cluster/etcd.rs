@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -113,12 +113,11 @@ pub(super) fn leader(addresses: &[String]) -> anyhow::Result<String> {
 /// Each client sends its next operation when its last one is answered. All share a connection: that is fastest.
 pub(super) fn load(leader: &str, load: Load, time: Duration) -> anyhow::Result<Figures> {
     static RUN: AtomicU64 = AtomicU64::new(0);
-    static FILLED: AtomicBool = AtomicBool::new(false);
     let run = RUN.fetch_add(1, Ordering::Relaxed);
     runtime()?.block_on(async {
         let (channel, value) = (channel(leader)?, Arc::new(vec![b'x'; load.payload]));
         // Once is enough, and costs the servers time.
-        if load.op != Op::Put && !FILLED.swap(true, Ordering::Relaxed) {
+        if load.op != Op::Put && get(channel.clone(), "read-0".into(), false).await?.found.is_empty() {
             for number in 0..READ_VALUES {
                 put(channel.clone(), format!("read-{number}"), &value).await?;
             }
@@ -138,10 +137,7 @@ pub(super) fn load(leader: &str, load: Load, time: Duration) -> anyhow::Result<F
                         Op::Put => put(channel, format!("{run}-{client}-{number}"), &value).await?,
                         Op::Get | Op::GetEventual => {
                             let key = format!("read-{}", (client * 101 + number * 37) % READ_VALUES);
-                            let serializable = load.op == Op::GetEventual;
-                            let request = RangeRequest { key: key.into(), serializable };
-                            let answer: RangeResponse =
-                                call(channel, "/etcdserverpb.KV/Range", request).await?;
+                            let answer = get(channel, key, load.op == Op::GetEventual).await?;
                             ensure!(
                                 answer.found.first().is_some_and(|found| found.value == *value),
                                 "a wrong value"
@@ -180,6 +176,42 @@ pub(super) fn await_write(addresses: &[String]) -> anyhow::Result<()> {
         }
         anyhow::bail!("there is nobody to ask")
     })
+}
+
+/// Writes this many new keys.
+pub(super) fn fill(leader: &str, keys: u64, value_bytes: usize) -> anyhow::Result<()> {
+    const CLIENTS: usize = 256;
+    runtime()?.block_on(async {
+        let (channel, mut clients) = (channel(leader)?, JoinSet::new());
+        for client in 0..CLIENTS as u64 {
+            let (channel, value) = (channel.clone(), vec![b'x'; value_bytes]);
+            clients.spawn(async move {
+                for number in (client..keys).step_by(CLIENTS) {
+                    put(channel.clone(), format!("fill-{number}"), &value).await?;
+                }
+                Ok(())
+            });
+        }
+        clients.join_all().await.into_iter().collect()
+    })
+}
+
+/// Waits until a member answers a linearizable read of a key that [`fill`] has written.
+pub(super) fn await_read(address: &str, patience: Duration) -> anyhow::Result<()> {
+    runtime()?.block_on(async {
+        let begun = Instant::now();
+        loop {
+            match get(channel(address)?, "fill-0".into(), false).await {
+                Ok(answer) => return answer.found.first().map(drop).context("a key is lost"),
+                Err(status) => ensure!(begun.elapsed() < patience, "{address} does not serve: {status}"),
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    })
+}
+
+async fn get(channel: Channel, key: String, serializable: bool) -> Result<RangeResponse, Status> {
+    call(channel, "/etcdserverpb.KV/Range", RangeRequest { key: key.into(), serializable }).await
 }
 
 async fn put(channel: Channel, key: String, value: &[u8]) -> anyhow::Result<()> {

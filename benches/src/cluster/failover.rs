@@ -38,7 +38,7 @@ struct Row {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let program = options.program.clone().map_or_else(super::build, Ok)?;
+    let program = options.program.clone().map_or_else(super::build_database, Ok)?;
     let (mut ours, mut etcd) = (Vec::new(), Vec::new());
     for _ in 0..options.kills {
         ours.push(of_ours(&program)?);

@@ -34,15 +34,8 @@ pub(crate) struct Options {
     /// Only these operations.
     #[arg(long, value_delimiter = ',')]
     op: Vec<Op>,
-    /// Bytes of a value.
-    #[arg(long, default_value_t = 256)]
-    payload: usize,
-    /// Runs of each side, in turns; the median counts.
-    #[arg(long, default_value_t = 5)]
-    rounds: usize,
-    /// Seconds of one run.
-    #[arg(long, default_value_t = 2)]
-    seconds: u64,
+    #[command(flatten)]
+    method: Method,
     /// Partitions of our cluster, if not the default. etcd is one Raft group.
     #[arg(long)]
     partitions: Option<u32>,
@@ -52,6 +45,19 @@ pub(crate) struct Options {
     /// How results are printed.
     #[arg(long, value_enum, default_value_t)]
     output: crate::Format,
+}
+
+#[derive(Debug, Args)]
+struct Method {
+    /// Bytes of a value.
+    #[arg(long, default_value_t = 256)]
+    payload: usize,
+    /// Runs of each side, in turns; the median counts.
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// Seconds of one run.
+    #[arg(long, default_value_t = 2)]
+    seconds: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
@@ -72,7 +78,7 @@ enum Peer {
     Etcd,
     /// Copies and flushes over gRPC, and no database.
     Floor,
-    /// A key-value store in memory on `service::Server`.
+    /// The example `examples/etcd`.
     Service,
 }
 
@@ -121,30 +127,29 @@ struct Row {
 type Contender<'a> = (Peer, Mode, &'a dyn Servers);
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let program = options.program.clone().map_or_else(build, Ok)?;
+    let program = options.program.clone().map_or_else(build_database, Ok)?;
     let ours = Kotoba::with_partitions(&program, options.partitions)?;
     let etcd = Etcd::start()?;
     if etcd.is_none() {
         eprintln!("etcd is not installed, so only our side is measured; next: apt-get install etcd-server");
     }
-    let (floor, service) = (PutServers::floor()?, PutServers::service()?);
+    let floor = PutServers::floor()?;
     let ops = if options.op.is_empty() { Op::value_variants() } else { &options.op };
     for &op in ops {
         let mut contenders: Vec<Contender<'_>> =
             vec![(Peer::Kotoba, Mode::Unary, &ours), (Peer::Kotoba, Mode::Stream, &ours)];
         if op == Op::Put {
             contenders.push((Peer::Floor, Mode::Unary, &floor));
-            contenders.push((Peer::Service, Mode::Unary, &service));
         }
         if let Some(etcd) = &etcd {
             contenders.push((Peer::Etcd, Mode::Unary, etcd));
         }
         if matches!(options.output, crate::Format::Table) {
-            println!("\n{op:?}, {} bytes\n{:>8}  {HEADINGS}", options.payload, "clients");
+            println!("\n{op:?}, {} bytes\n{:>8}  {HEADINGS}", options.method.payload, "clients");
         }
         for &clients in &options.clients {
-            let rows = measure(options, op, clients, &contenders)?;
-            print(options, &rows)?;
+            let rows = measure(&options.method, op, clients, &contenders)?;
+            print(options.output, &rows)?;
         }
     }
     Ok(())
@@ -152,21 +157,21 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 
 const HEADINGS: &str = "who                  ops/s   p50 ms   p99 ms   cpu µs/op   fsyncs/op   to etcd";
 
-fn build() -> anyhow::Result<PathBuf> {
-    let root = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    let status = cargo.args(["build", "--release", "--bin", "kotoba-cluster"]).current_dir(&root).status()?;
-    ensure!(status.success(), "kotoba-cluster cannot be built");
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
-    Ok(target.join("release/kotoba-cluster"))
+fn build_database() -> anyhow::Result<PathBuf> {
+    build(".", "kotoba-cluster")
 }
 
-fn measure(
-    options: &Options,
-    op: Op,
-    clients: u32,
-    contenders: &[Contender<'_>],
-) -> anyhow::Result<Vec<Row>> {
+/// Builds a program of the workspace in this directory of the repository.
+fn build(workspace: &str, program: &str) -> anyhow::Result<PathBuf> {
+    let root = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).join(workspace);
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let status = cargo.args(["build", "--release", "--bin", program]).current_dir(&root).status()?;
+    ensure!(status.success(), "{program} cannot be built");
+    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
+    Ok(target.join("release").join(program))
+}
+
+fn measure(options: &Method, op: Op, clients: u32, contenders: &[Contender<'_>]) -> anyhow::Result<Vec<Row>> {
     let mut runs = vec![Vec::new(); contenders.len()];
     // The first round only warms up.
     for round in 0..=options.rounds {
@@ -221,10 +226,10 @@ fn median_of<T>(runs: &[T], of: impl Fn(&T) -> f64) -> f64 {
     values[values.len() / 2]
 }
 
-fn print(options: &Options, rows: &[Row]) -> anyhow::Result<()> {
+fn print(format: crate::Format, rows: &[Row]) -> anyhow::Result<()> {
     let etcd = rows.iter().find(|row| row.peer == Peer::Etcd).map(|row| row.per_s);
     for row in rows {
-        if matches!(options.output, crate::Format::Json) {
+        if matches!(format, crate::Format::Json) {
             println!("{}", serde_json::to_string(row)?);
             continue;
         }

@@ -12,7 +12,7 @@ use anyhow::ensure;
 use clap::Args;
 
 use super::{
-    Load, Op, build, median_of,
+    Load, Op, build_database, median_of,
     servers::{Kotoba, Servers as _},
 };
 
@@ -65,7 +65,7 @@ struct Singles {
 type Figure<'a> = (&'a str, &'a dyn Fn(&Run) -> f64);
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let program = options.program.clone().map_or_else(build, Ok)?;
+    let program = options.program.clone().map_or_else(build_database, Ok)?;
     let directory = tempfile::tempdir()?;
     let graph = directory.path().join("graph.jsonl");
     let (nodes, edges) = (options.nodes.to_string(), options.edges.to_string());

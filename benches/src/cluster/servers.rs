@@ -311,6 +311,59 @@ impl Servers for Etcd {
     }
 }
 
+/// Three members of `examples/etcd`.
+pub(super) struct EtcdExample {
+    processes: Processes,
+    commands: Vec<Command>,
+    addresses: Vec<String>,
+}
+
+impl EtcdExample {
+    pub(super) fn start(program: &Path) -> anyhow::Result<Self> {
+        let (mut processes, mut addresses) = (Processes::new()?, free_addresses(6)?);
+        let (peers, mut commands) = (addresses.split_off(3).join(","), Vec::new());
+        for (id, address) in ["1", "2", "3"].into_iter().zip(&addresses) {
+            let mut command = Command::new(program);
+            processes.spawn(command.arg(id).arg(processes.dir.path().join(id)).args([address, &peers]))?;
+            commands.push(command);
+        }
+        processes.await_that("the example", || etcd::leader(&addresses).is_ok())?;
+        Ok(Self { processes, commands, addresses })
+    }
+
+    pub(super) fn fill(&self, keys: u64, value_bytes: usize) -> anyhow::Result<()> {
+        etcd::fill(&etcd::leader(&self.addresses)?, keys, value_bytes)
+    }
+
+    /// Kills a follower that has caught up. Returns the time from its next start to its first linearizable read.
+    pub(super) fn restart_follower(&mut self) -> anyhow::Result<Duration> {
+        let leader = etcd::leader(&self.addresses)?;
+        let number = self.addresses.iter().position(|address| *address != leader).context("a follower")?;
+        let (child, address) = (&mut self.processes.children[number], &self.addresses[number]);
+        etcd::await_read(address, PATIENCE)?;
+        child.kill()?;
+        child.wait()?;
+        let begun = Instant::now();
+        *child = self.commands[number].spawn()?;
+        etcd::await_read(address, PATIENCE)?;
+        Ok(begun.elapsed())
+    }
+}
+
+impl Servers for EtcdExample {
+    fn load(&self, load: Load, time: Duration) -> anyhow::Result<Figures> {
+        etcd::load(&etcd::leader(&self.addresses)?, load, time)
+    }
+
+    fn cpu(&self) -> anyhow::Result<Duration> {
+        self.processes.cpu()
+    }
+
+    fn fsyncs(&self) -> anyhow::Result<Option<u64>> {
+        Ok(None)
+    }
+}
+
 /// Three processes of this program, one of which takes etcd's `Put` call.
 pub(super) struct PutServers {
     processes: Processes,
@@ -318,26 +371,6 @@ pub(super) struct PutServers {
 }
 
 impl PutServers {
-    pub(super) fn service() -> anyhow::Result<Self> {
-        let (mut processes, mut members) = (Processes::new()?, free_addresses(4)?);
-        let address = members.remove(0);
-        for id in ["0", "1", "2"] {
-            let mut command = Command::new(std::env::current_exe()?);
-            command.args([
-                "service-node",
-                "--id",
-                id,
-                "--address",
-                &address,
-                "--members",
-                &members.join(","),
-            ]);
-            processes.spawn(command.arg("--directory").arg(processes.dir.path().join(id)))?;
-        }
-        processes.await_that("the service", || TcpStream::connect(&address).is_ok())?;
-        Ok(Self { processes, address })
-    }
-
     /// They do nothing but copy and flush.
     pub(super) fn floor() -> anyhow::Result<Self> {
         let (mut processes, mut addresses) = (Processes::new()?, free_addresses(3)?);

@@ -1,62 +1,78 @@
-//! The key-value store of the examples on `service::Server` with default settings, behind etcd's `Put` call.
+//! The example `examples/etcd` beside etcd, with the same client: writes, linearizable reads, and restarts.
 
-#[path = "../../../examples/kv/store.rs"]
-mod store;
+use std::{path::PathBuf, time::Duration};
 
-use std::{convert::Infallible, net::SocketAddr, path::PathBuf};
-
+use anyhow::Context as _;
 use clap::Args;
-use kotoba_db_cluster::service::{Change, ReplicaId, Server, ServerConfig, Settings};
-use tonic::{Request, Response, Status, body::Body, codegen::http};
-use tonic_prost::ProstCodec;
-use tower::service_fn;
 
-use self::store::Store;
-use super::etcd::{Nothing, PutRequest};
+use super::{
+    Contender, HEADINGS, Method, Mode, Op, Peer, build, measure, median_of, print,
+    servers::{Etcd, EtcdExample},
+};
+use crate::Format;
 
-/// One of the three processes.
+/// The size of the values that fill the state before the restarts.
+const FILL_VALUE_BYTES: usize = 1000;
+const SMALL_MEGABYTES: u64 = 10;
+const RESTARTS: usize = 15;
+
 #[derive(Debug, Args)]
-pub(crate) struct Node {
+pub(crate) struct Options {
+    /// Clients at the same time.
+    #[arg(long, value_delimiter = ',', default_values_t = [64, 256])]
+    clients: Vec<u32>,
+    #[command(flatten)]
+    method: Method,
+    /// The large state, whose restart is compared with that of 10 MB. It takes about six times as much disk.
+    #[arg(long, default_value_t = 1000)]
+    megabytes: u64,
+    /// The example's program. Without it, it is built.
     #[arg(long)]
-    id: u64,
-    #[arg(long)]
-    directory: PathBuf,
-    /// The members' addresses, from id 0 on.
-    #[arg(long, value_delimiter = ',')]
-    members: Vec<String>,
-    /// Where member 0 takes calls, once it leads.
-    #[arg(long)]
-    address: SocketAddr,
+    program: Option<PathBuf>,
 }
 
-pub(crate) fn run(node: Node) -> anyhow::Result<()> {
-    tokio::runtime::Runtime::new()?.block_on(async {
-        let settings = Settings::new("bench", ReplicaId(node.id), (0..).map(ReplicaId).zip(node.members));
-        let start = settings.bootstrap();
-        let server =
-            Server::start(ServerConfig::new(settings, node.directory), start, Store::default()).await?;
-        if node.id > 0 {
-            return Err(server.failure().await.into());
+pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    let program = options.program.clone().map_or_else(|| build("examples/etcd", "kotoba-etcd"), Ok)?;
+    let etcd = Etcd::start()?.context("etcd is not installed; next: put conda-forge's etcd on the PATH")?;
+    let ours = EtcdExample::start(&program)?;
+    let contenders: [Contender<'_>; 2] =
+        [(Peer::Service, Mode::Unary, &ours), (Peer::Etcd, Mode::Unary, &etcd)];
+    let mut summary = Vec::new();
+    for (op, name) in [(Op::Put, "durable writes"), (Op::Get, "linearizable reads")] {
+        println!("\n{op:?}, {} bytes\n{:>8}  {HEADINGS}", options.method.payload, "clients");
+        for &clients in &options.clients {
+            let rows = measure(&options.method, op, clients, &contenders)?;
+            print(Format::Table, &rows)?;
+            summary.push((format!("{name}, {clients} clients, to etcd"), rows[0].per_s / rows[1].per_s));
         }
-        server.read("".into()).await?;
-        server.change(Change::TransferLeadership(Some(ReplicaId(0)))).await?;
-        let service = service_fn(move |request| call(server.clone(), request));
-        Ok(tonic::transport::Server::builder().serve(node.address, service).await?)
-    })
-}
+    }
+    drop((ours, etcd));
 
-async fn call(
-    server: Server<Store>,
-    request: http::Request<Body>,
-) -> Result<http::Response<Body>, Infallible> {
-    let put = service_fn(|request: Request<PutRequest>| put(&server, request.into_inner()));
-    Ok(tonic::server::Grpc::new(ProstCodec::<Nothing, PutRequest>::default()).unary(put, request).await)
-}
+    println!("\nFrom the start of a killed follower to its first linearizable read");
+    let sizes = [SMALL_MEGABYTES, options.megabytes];
+    let mut clusters = Vec::new();
+    for megabytes in sizes {
+        let cluster = EtcdExample::start(&program)?;
+        cluster.fill(megabytes * 1_000_000 / FILL_VALUE_BYTES as u64, FILL_VALUE_BYTES)?;
+        clusters.push((cluster, Vec::new()));
+    }
+    for _ in 0..RESTARTS {
+        for (cluster, times) in &mut clusters {
+            times.push(cluster.restart_follower()?);
+        }
+    }
+    let medians = Vec::from_iter(clusters.iter().map(|(_, times)| median_of(times, Duration::as_secs_f64)));
+    for (megabytes, seconds) in sizes.iter().zip(&medians) {
+        println!("{megabytes:>8} MB{:>9.1} ms", seconds * 1e3);
+    }
+    summary.push((
+        format!("restart, {} MB to {SMALL_MEGABYTES} MB", options.megabytes),
+        medians[1] / medians[0],
+    ));
 
-async fn put(
-    server: &Server<Store>,
-    PutRequest { key, value }: PutRequest,
-) -> Result<Response<Nothing>, Status> {
-    let done = server.propose([b"put", &key[..], &value].join(&b' ')).await;
-    done.map(|_| Response::new(Nothing {})).map_err(|error| Status::unavailable(error.to_string()))
+    println!();
+    for (name, ratio) in summary {
+        println!("{name:<44}{ratio:.2}×");
+    }
+    Ok(())
 }
