@@ -17,7 +17,8 @@ const FLUSH_BYTES: usize = 8 << 20;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-#[tokio::main]
+// One thread for the network saves handing each request between threads. The engine applies and writes on others.
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), ApplyError> {
     let [_, id, directory, address, peers] = &Vec::from_iter(env::args())[..] else {
         return Err(USAGE.into());

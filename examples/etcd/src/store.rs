@@ -146,11 +146,22 @@ impl Store {
     pub(crate) fn flush(&mut self, commit: Commit<'_>) -> Result<(), ApplyError> {
         let transaction = self.restored.take().map_or_else(|| self.database.begin_write(), Ok)?;
         let mut table = transaction.open_table(ROWS)?;
-        for (key, value) in &self.rows.overlay {
-            match value {
-                Some(value) => table.insert(&key[..], &value[..])?,
-                None => table.remove(&key[..])?,
+        let mut changes = self.rows.overlay.iter().peekable();
+        while let Some((key, value)) = changes.next() {
+            let Some(value) = value else {
+                table.remove(&key[..])?;
+                continue;
             };
+            table.insert(&key[..], &value[..])?;
+            // A cursor packs the rows that fall into the same gap, such as all new history, without a search for each.
+            let mut cursor = table.lower_bound_mut(Bound::Excluded(&key[..]))?;
+            let end = cursor.peek_next()?.map(|(key, _)| key.value().to_vec());
+            while let Some((key, Some(value))) =
+                changes.next_if(|(key, value)| value.is_some() && end.as_ref().is_none_or(|end| *key < end))
+            {
+                cursor.insert_before(&key[..], &value[..])?;
+            }
+            cursor.close()?;
         }
         drop(table);
         let index = commit.index();
