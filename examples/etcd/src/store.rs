@@ -18,7 +18,7 @@ const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
 const ENGINE_ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("engine rows");
 const DURABLE_INDEX: TableDefinition<(), u64> = TableDefinition::new("durable index");
 /// The size of redb's cache, which also bounds the memory of a restore.
-const CACHE_BYTES: usize = 128 << 20;
+const CACHE_BYTES: usize = 32 << 20;
 
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 

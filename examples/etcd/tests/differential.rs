@@ -291,6 +291,34 @@ async fn compare_watch(pair: &mut Pair, random: &mut Generator) {
     assert_eq!(ours, etcd, "the example (left) differs from etcd on {watch:?}");
 }
 
+/// One revision's events exceed the 4 MiB that the client accepts in a message, so they arrive only in fragments.
+async fn compare_large_messages(pair: &mut Pair) {
+    for (number, bytes) in
+        [1_600_000, 1_000_000, 1_000_000, 1_000_000, 1_000_000, 1_000_000].iter().enumerate()
+    {
+        let put = PutRequest {
+            key: format!("x{number}").into(),
+            value: vec![0; *bytes].into(),
+            ..Default::default()
+        };
+        pair.same::<_, PutResponse>("KV/Put", put, |_| {}).await;
+    }
+    let delete = DeleteRangeRequest { key: "x".into(), range_end: "y".into(), prev_kv: false };
+    let last =
+        pair.same::<_, HeaderOnly>("KV/DeleteRange", delete.clone(), |_| {}).await.unwrap().header.revision;
+    let DeleteRangeRequest { key, range_end, .. } = delete;
+    let watch = WatchCreateRequest {
+        key,
+        range_end,
+        start_revision: last,
+        prev_kv: true,
+        fragment: true,
+        ..Default::default()
+    };
+    let [ours, etcd] = &mut pair.0;
+    assert!(ours.watch(watch.clone(), last).await == etcd.watch(watch, last).await, "the fragments differ");
+}
+
 #[tokio::test]
 async fn the_example_answers_like_etcd() {
     for seed in 0..SEEDS {
@@ -315,5 +343,6 @@ async fn the_example_answers_like_etcd() {
                 compare_watch(&mut pair, &mut random).await;
             }
         }
+        compare_large_messages(&mut pair).await;
     }
 }
