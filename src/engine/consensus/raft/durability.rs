@@ -5,6 +5,7 @@
 //! order, and a write is *settled* once it and all earlier writes are complete.
 
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
+use core::hint::cold_path;
 
 use super::{
     contract::{AppendPlan, Output, WriteFault, WritePlan},
@@ -83,7 +84,7 @@ impl Durability {
     #[inline]
     pub(super) fn intact_to(&self) -> Index {
         let Some(repair) = &self.repair else { return Index(u64::MAX) };
-        core::hint::cold_path();
+        cold_path();
         repair.intact_to()
     }
 
@@ -176,13 +177,14 @@ impl Durability {
 
     #[inline(always)]
     fn issue(&mut self, reaches: Option<Index>, now: Instant) -> WriteToken {
-        self.issued += 1;
+        let sequence = self.issued + 1;
+        self.issued = sequence;
         self.outstanding.push_back(Outstanding {
             reaches: reaches.unwrap_or(Index::ZERO),
             issued_at: now,
             done: false,
         });
-        WriteToken { boot: self.boot, sequence: self.issued }
+        WriteToken { boot: self.boot, sequence }
     }
 
     /// Whether the token belongs to a write in flight.
@@ -190,30 +192,43 @@ impl Durability {
         (token.boot == self.boot || mutant!(StaleBootWriteAccepted))
             && token.sequence <= self.issued
             && token.sequence > self.settled
-            && !self.outstanding[self.slot(token)].done
+            // The oldest write would be settled if it were done.
+            && (self.slot(token) == 0 || !self.outstanding[self.slot(token)].done)
     }
 
     fn slot(&self, token: WriteToken) -> usize {
         usize::try_from(token.sequence - self.settled - 1).expect("bounded by the writes in flight")
     }
 
+    #[inline(always)]
+    fn settle_oldest(&mut self) {
+        if let Some(write) = self.outstanding.pop_front() {
+            self.settled += 1;
+            self.durable = self.durable.max(write.reaches);
+        }
+    }
+
     /// Marks a write as done, and settles the completed prefix of the writes.
     fn complete(&mut self, token: WriteToken) {
         let at = self.slot(token);
-        self.outstanding[at].done = true;
         if mutant!(CompletionCoversNextWrite) {
             self.outstanding.iter_mut().skip(at).take(2).for_each(|write| write.done = true);
         }
-        while let Some(&Outstanding { reaches, done: true, .. }) = self.outstanding.front() {
-            self.outstanding.pop_front();
-            self.settled += 1;
-            self.durable = self.durable.max(reaches);
+        if at == 0 {
+            self.settle_oldest();
+            while self.outstanding.front().is_some_and(|write| write.done) {
+                cold_path();
+                self.settle_oldest();
+            }
+        } else {
+            self.outstanding[at].done = true;
         }
         assert!(
             self.issued - self.settled == self.outstanding.len() as u64,
             "each unsettled write is tracked"
         );
         if let Some(repair) = &mut self.repair {
+            cold_path();
             repair.settled(self.settled);
             self.repair.take_if(|repair| repair.is_complete());
         }
@@ -222,17 +237,24 @@ impl Durability {
 
 impl Replica {
     /// Issues a write that appends entries up to `last`.
-    #[inline(never)]
+    #[inline(always)]
     pub(super) fn write_entries(
         &mut self,
         now: Now,
         truncate_from: Option<Index>,
-        append: AppendPlan,
         last: Index,
+        append: impl FnOnce() -> AppendPlan,
     ) {
         let token = self.durability.issue(Some(last), now.monotonic);
-        let plan = WritePlan { token, hard_state: None, install: None, truncate_from, append: Some(append) };
-        self.outputs.make(|| Output::Write(plan));
+        self.outputs.make(|| {
+            Output::Write(WritePlan {
+                token,
+                hard_state: None,
+                install: None,
+                truncate_from,
+                append: Some(append()),
+            })
+        });
     }
 
     /// Issues one atomic write, ordered after all earlier ones.
@@ -276,6 +298,7 @@ impl Replica {
     /// Handles the completion or permanent failure of a write.
     pub(super) fn persisted(&mut self, now: Now, token: WriteToken, result: Result<(), WriteFault>) {
         if !self.durability.awaits(token) {
+            cold_path();
             self.counters.stale_completions += 1;
             return;
         }
@@ -286,7 +309,9 @@ impl Replica {
             return;
         }
         self.durability.complete(token);
-        self.release_held();
+        if !self.durability.held.is_empty() {
+            self.release_held();
+        }
         self.announce_commit();
         match &self.role {
             Role::Follower(_) => {
@@ -302,10 +327,8 @@ impl Replica {
         }
     }
 
+    #[cold]
     fn release_held(&mut self) {
-        if self.durability.held.is_empty() {
-            return;
-        }
         let settled = self.durability.settled;
         let term = self.term();
         let is_candidate = matches!(self.role, Role::Candidate(_));

@@ -18,6 +18,7 @@ use super::{
 
 impl Replica {
     /// Fires the timers that are due.
+    #[inline(never)]
     pub(super) fn tick(&mut self, now: Now) {
         if self.deadline().is_none_or(|at| now.monotonic < at) {
             return;
@@ -93,6 +94,7 @@ impl Replica {
     }
 
     /// Counts the candidate's own vote once it is durable, like any other vote.
+    #[cold]
     pub(super) fn count_own_vote(&mut self, now: Now) {
         if self.durability.is_settled() {
             self.record_vote(now, self.settings.id, Vote::Granted);

@@ -30,26 +30,30 @@ impl Replica {
     }
 
     /// Handles AppendEntries from the current leader.
-    #[inline(never)]
+    #[inline(always)]
     pub(super) fn on_append(&mut self, now: Now, append: &Append, payload: Option<PayloadId>) {
         let round = self.confirmable(append.round);
         let following = self.following_mut();
         following.round = following.round.max(round);
         if self.durability.is_installing() {
             // The snapshot at the log's start is not installed yet. The leader resends what is dropped here.
+            core::hint::cold_path();
             return;
         }
         if append.without_payloads != self.settings.witness {
             // A full replica needs the payloads, and a witness takes none.
-            self.counters.hostile += 1;
+            self.count_hostile();
             return;
         }
-        let Some(matching) = self.matching_prefix(append) else {
+        // Nearly every append continues the log at its end, where nothing can conflict.
+        let is_at_end = append.prev == self.log.last();
+        let matching = if is_at_end { Some(append.prev.index) } else { self.matching_prefix(append) };
+        let Some(matching) = matching else {
             self.reject(append.prev);
             return;
         };
         if !append.entries.is_empty() && payload.is_none() {
-            self.counters.hostile += 1;
+            self.count_hostile();
             return;
         }
         let last = append.entries.last().unwrap_or(append.prev).index;
@@ -57,15 +61,19 @@ impl Replica {
             if matching < self.commit.max(self.verified()) {
                 // State Machine Safety: no message may overwrite a committed entry. Nor does a leader ever contradict entries that
                 // it has sent in its term.
-                self.counters.hostile += 1;
-                return;
-            }
-            if !self.terms_continue(append, matching) {
-                self.counters.hostile += 1;
+                self.count_hostile();
                 return;
             }
             let payload = payload.expect("checked above");
-            self.extend(now, append, matching, payload);
+            if is_at_end {
+                // The terms of a well-formed append continue from `prev`.
+                self.append_as_follower(now, append, None, &append.entries, payload);
+            } else if self.terms_continue(append, matching) {
+                self.extend(now, append, matching, payload);
+            } else {
+                self.count_hostile();
+                return;
+            }
         }
         // A delayed append may end before entries that are already verified, and must leave them alone.
         let mut verified = last.max(self.verified());
@@ -88,10 +96,8 @@ impl Replica {
 
     /// The consistency check. Returns the last index up to which the log matches the append, or `None` if the log lacks `prev`
     /// and `prev` is not below the commit index.
+    #[cold]
     fn matching_prefix(&self, append: &Append) -> Option<Index> {
-        if append.prev == self.log.last() {
-            return Some(append.prev.index);
-        }
         let mut holds_prev = self.log.holds(append.prev);
         if mutant!(AppendSkipsPrevTermCheck) {
             holds_prev |= append.prev.index <= self.log.last().index;
@@ -123,12 +129,13 @@ impl Replica {
     }
 
     /// Whether the entries after `matching` may follow it: terms never decrease along a log.
+    #[cold]
     fn terms_continue(&self, append: &Append, matching: Index) -> bool {
         self.log.term_at(matching) <= append.entries.runs.term_at(matching.next())
     }
 
     /// Deletes any conflicting entries after `matching`, and appends the new ones.
-    #[inline(always)]
+    #[cold]
     fn extend(&mut self, now: Now, append: &Append, matching: Index, payload: PayloadId) {
         let first = matching.next();
         let truncate_from = (self.log.last().index >= first).then_some(first);
@@ -137,9 +144,33 @@ impl Replica {
         }
         let range =
             if first == append.entries.first { append.entries } else { suffix(&append.entries, first) };
-        self.log.append(&range);
+        self.append_as_follower(now, append, truncate_from, &range, payload);
+    }
+
+    /// Appends `range`, a suffix of the append's entries, at the end of the log.
+    #[inline(always)]
+    fn append_as_follower(
+        &mut self,
+        now: Now,
+        append: &Append,
+        truncate_from: Option<Index>,
+        range: &EntryRange,
+        payload: PayloadId,
+    ) {
+        self.log.append(range);
         let last = self.log.last().index;
         self.record_age(now, last, append.created);
+        if !append.configurations.is_empty() {
+            self.enter_configurations(append, range.first);
+        }
+        self.write_entries(now, truncate_from, last, || AppendPlan {
+            range: *range,
+            source: EntrySource::Payload(payload),
+        });
+    }
+
+    #[cold]
+    fn enter_configurations(&mut self, append: &Append, first: Index) {
         let appended = append
             .configurations
             .iter()
@@ -147,8 +178,6 @@ impl Replica {
         for entry in appended {
             self.enter_configuration(entry.clone());
         }
-        let source = EntrySource::Payload(payload);
-        self.write_entries(now, truncate_from, AppendPlan { range, source }, last);
     }
 
     /// Deletes the entries from `from` on, which must be uncommitted.
@@ -232,6 +261,7 @@ impl Replica {
     }
 
     /// Acknowledges an append that ends at `last` if all of it is durable. Otherwise `acknowledge` does so when the write completes.
+    #[inline(always)]
     fn reply_to_append(&mut self, last: Index) {
         let mut replies_now = self.acknowledgeable() >= last;
         if mutant!(DuplicateAppendNotAcked) {
@@ -271,12 +301,12 @@ impl Replica {
         let following = self.following_mut();
         following.acknowledged = following.acknowledged.max(reached);
         let (leader, round) = (following.leader, following.round);
-        self.send_when_term_durable(
-            leader,
-            Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(reached), round }),
-        );
+        self.send_when_term_durable_with(leader, move || {
+            Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(reached), round })
+        });
     }
 
+    #[cold]
     fn reject(&mut self, prev: Position) {
         let hint = self.log.last_that_may_match(prev);
         let following = self.following_mut();
@@ -323,13 +353,16 @@ impl Replica {
     }
 
     /// Sends a message once the hard state is durable: the recipient must be able to rely on its term even if this replica crashes.
-    #[inline(always)]
     pub(super) fn send_when_term_durable(&mut self, to: ReplicaId, body: Body) {
-        let message = self.message(to, body);
+        self.send_when_term_durable_with(to, || body);
+    }
+
+    #[inline(always)]
+    fn send_when_term_durable_with(&mut self, to: ReplicaId, body: impl FnOnce() -> Body) {
         if self.term_is_durable() || mutant!(ReplyBeforeTermDurable) {
-            self.outputs.make(|| Output::Send(message));
+            self.send_with(to, body);
         } else {
-            self.send_when_durable(message);
+            self.send_when_durable(self.message(to, body()));
         }
     }
 }

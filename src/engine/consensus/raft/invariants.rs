@@ -18,7 +18,7 @@
 //! A violation is a local bug, never a peer's fault. It panics, and `multiraft` stops that group.
 
 use super::{
-    progress::Stage,
+    progress::{SnapshotTransfer, Stage},
     replica::Replica,
     role::{Leader, Role},
     types::{Index, ReplicaId, Term},
@@ -69,10 +69,6 @@ impl Replica {
         assert!(self.commit <= last.index, "the commit index is within the log");
         assert!(self.durability.durable() <= last.index, "the durable index is within the log");
         assert!(
-            self.verified() <= last.index || mutant!(SnapshotDiscardsMatchingLog),
-            "entries that match the leader's log are never discarded"
-        );
-        assert!(
             self.configurations.first().is_some_and(|base| base.index == start.index),
             "the base configuration is at the log's start"
         );
@@ -85,13 +81,17 @@ impl Replica {
             self.follower_reads.count() <= self.settings.limits.reads_waiting,
             "reads wait within their limit"
         );
-        match &self.role {
-            Role::Leader(leader) => self.check_leader(leader),
-            Role::Candidate(_) => {
-                assert_eq!(self.hard_state.vote, Some(self.settings.id), "a candidate voted for itself");
-            }
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Faulted(_) => {}
+        if let Role::Leader(leader) = &self.role {
+            return self.check_leader(leader);
         }
+        assert!(
+            self.verified() <= last.index || mutant!(SnapshotDiscardsMatchingLog),
+            "entries that match the leader's log are never discarded"
+        );
+        assert!(
+            !matches!(self.role, Role::Candidate(_)) || self.hard_state.vote == Some(self.settings.id),
+            "a candidate voted for itself"
+        );
     }
 
     /// Checks each follower's progress, and that the leader stays within [`Limits`](super::Limits).
@@ -111,12 +111,16 @@ impl Replica {
                 Stage::Replicate { inflight } => {
                     assert!(inflight.messages() <= limits.inflight_messages, "appends in flight are bounded");
                 }
-                Stage::Snapshot(sending) => {
-                    let chunks = limits.snapshot_chunk_bytes.saturating_mul(limits.snapshot_chunks_in_flight);
-                    let sent = sending.sent.saturating_sub(sending.acknowledged);
-                    assert!(sent <= chunks, "chunks in flight are bounded");
-                }
+                Stage::Snapshot(sending) => self.check_snapshot_transfer(sending),
             }
         }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn check_snapshot_transfer(&self, sending: &SnapshotTransfer) {
+        let limits = &self.settings.limits;
+        let chunks = limits.snapshot_chunk_bytes.saturating_mul(limits.snapshot_chunks_in_flight);
+        assert!(sending.sent.saturating_sub(sending.acknowledged) <= chunks, "chunks in flight are bounded");
     }
 }

@@ -43,6 +43,7 @@ impl Replica {
     pub(super) fn propose(&mut self, now: Now, proposal: Proposal) {
         let Proposal { count, bytes, payload } = proposal;
         if let Err(reason) = self.check_proposal(&proposal) {
+            core::hint::cold_path();
             self.outputs.push_back(Output::ProposalRefused { payload, reason });
             if !mutant!(RefusedProposalAppended) || reason != Refusal::Busy(BusyReason::WritesOutstanding) {
                 return;
@@ -90,6 +91,7 @@ impl Replica {
     }
 
     /// Appends entries of the current term. Leader Append-Only: a leader never overwrites or deletes its entries.
+    #[inline(always)]
     pub(super) fn append_as_leader(
         &mut self,
         now: Now,
@@ -101,13 +103,13 @@ impl Replica {
         self.wake(now);
         let before = self.log.last().index;
         let last = Position::new(Index(before.0 + count), self.term());
-        let range = EntryRange { first: before.next(), bytes, runs: TermRuns::one(last) };
-        self.log.append(&range);
+        self.log.append_to(last, bytes);
         self.record_age(now, last.index, now.wall.and_then(|wall| NonZeroU64::new(wall.earliest)));
         if let Some(leader) = self.leader_mut() {
             leader.uncommitted.push(last.index, bytes);
         }
-        self.write_entries(now, None, AppendPlan { range, source }, last.index);
+        let range = EntryRange { first: before.next(), bytes, runs: TermRuns::one(last) };
+        self.write_entries(now, None, last.index, move || AppendPlan { range, source });
         last
     }
 
@@ -207,7 +209,7 @@ impl Replica {
     pub(super) fn record_response(&mut self, now: Now, from: ReplicaId, round: Round) {
         let Some(leader) = self.leader_mut() else { return };
         if round > leader.round {
-            self.counters.hostile += 1;
+            self.count_hostile();
             return;
         }
         let round = if mutant!(StaleAckConfirmsReads) { leader.round } else { round };
@@ -219,8 +221,9 @@ impl Replica {
         }
     }
 
-    #[inline(always)]
-    pub(super) fn on_append_reply(&mut self, now: Now, from: ReplicaId, reply: AppendReply) {
+    #[inline(never)]
+    pub(super) fn on_append_reply(&mut self, now: Now, from: ReplicaId, reply: &AppendReply) {
+        self.record_response(now, from, reply.round);
         match reply.outcome {
             AppendOutcome::Accepted(index) => self.on_accepted(now, from, reply.round, index),
             AppendOutcome::Rejected { prev, hint } => self.on_rejected(now, from, reply.round, prev, hint),
@@ -232,7 +235,7 @@ impl Replica {
     fn on_accepted(&mut self, now: Now, from: ReplicaId, round: Round, index: Index) {
         let (start, last) = (self.log.start().index, self.log.last().index);
         if index > last {
-            self.counters.hostile += 1;
+            self.count_hostile();
             return;
         }
         let Some(leader) = self.leader_mut() else { return };
@@ -396,7 +399,9 @@ impl Replica {
     pub(super) fn replicate_to_all(&mut self, now: Now) {
         let mut at = 0;
         while matches!(&self.role, Role::Leader(leader) if at < leader.followers.len()) {
-            self.replicate_at(now, at);
+            if !self.stream_tail(at) {
+                self.replicate_at(now, at);
+            }
             at += 1;
         }
     }
@@ -409,6 +414,28 @@ impl Replica {
         }
     }
 
+    /// The steady state of `replicate_at`: a full replica with room in its window lacks only entries of the log's newest run, so one
+    /// append brings it up to date. Returns whether that was the case.
+    #[inline(always)]
+    fn stream_tail(&mut self, at: usize) -> bool {
+        let Role::Leader(leader) = &mut self.role else { return false };
+        let (to, progress) = &mut leader.followers[at];
+        if let Stage::Replicate { inflight } = &mut progress.stage
+            && !progress.witness
+            && inflight.has_room(&self.settings.limits)
+            && let Some(entries) = self.log.tail(progress.next)
+            && let Some(term) = self.log.term_at(progress.next.previous())
+        {
+            let (to, round, last) = (*to, leader.round, self.log.last().index);
+            inflight.push(last, entries.bytes);
+            progress.next = last.next();
+            self.send_entries((to, false), round, Position::new(entries.first.previous(), term), entries);
+            return true;
+        }
+        false
+    }
+
+    #[inline(never)]
     fn replicate_at(&mut self, now: Now, at: usize) {
         loop {
             let (start, last) = (self.log.start().index, self.log.last().index);
@@ -469,11 +496,11 @@ impl Replica {
         prev: Position,
         entries: EntryRange,
     ) {
-        let configurations = Configurations::default();
-        let created = entries.last().and_then(|last| self.created(last.index));
-        let append =
-            Append { prev, entries, configurations, commit: self.commit, round, created, without_payloads };
-        self.send(to, Body::Append(append));
+        let (commit, created) = (self.commit, entries.last().and_then(|last| self.created(last.index)));
+        self.send_with(to, move || {
+            let configurations = Configurations::default();
+            Body::Append(Append { prev, entries, configurations, commit, round, created, without_payloads })
+        });
     }
 
     /// Commits the highest entry that a quorum holds durably, if it is of the current term (Raft paper, section 5.4.2).
@@ -508,7 +535,9 @@ impl Replica {
         {
             leader.uncommitted.free_to(agreed);
         }
-        self.start_waiting_reads(now);
+        if matches!(&self.role, Role::Leader(leader) if !leader.reads.queued.is_empty()) {
+            self.start_waiting_reads(now);
+        }
         self.finish_reconfiguration(now);
     }
 

@@ -26,8 +26,7 @@ impl TermRuns {
     #[must_use]
     pub fn one(last: Position) -> Self {
         let mut runs = Self::default();
-        let pushed = runs.push(last);
-        assert!(pushed, "an empty list has room");
+        runs.runs[0] = last;
         runs
     }
 
@@ -61,7 +60,9 @@ impl TermRuns {
     /// The last entry.
     #[must_use]
     pub fn last(&self) -> Option<Position> {
-        self.as_slice().last().copied()
+        // By value: a slice of variable length would keep the runs out of registers.
+        let [first, second] = self.runs;
+        (!self.is_empty()).then_some(if second.index == Index::ZERO { first } else { second })
     }
 
     /// The runs, in order.
@@ -128,6 +129,7 @@ impl LogMeta {
         self.older_term_at(index)
     }
 
+    #[inline(never)]
     fn older_term_at(&self, index: Index) -> Option<Term> {
         if index <= self.start.index {
             return (index == self.start.index).then_some(self.start.term);
@@ -144,7 +146,7 @@ impl LogMeta {
     /// Appends entries after the last one.
     #[inline(always)]
     pub(super) fn append(&mut self, range: &EntryRange) {
-        assert_eq!(range.first, self.last().index.next(), "entries are appended without a gap");
+        assert!(range.first == self.last().index.next(), "entries are appended without a gap");
         if let &[last] = range.runs.as_slice()
             && range.count() <= APPEND_ENTRIES_MAX
         {
@@ -153,7 +155,17 @@ impl LogMeta {
         self.append_runs(range);
     }
 
-    #[inline(never)]
+    /// Appends entries of one term, up to `last`.
+    #[inline(always)]
+    pub(super) fn append_to(&mut self, last: Position, bytes: u64) {
+        let before = self.last().index;
+        if last.index.0 - before.0 <= APPEND_ENTRIES_MAX {
+            return self.append_run(Run { last, bytes });
+        }
+        self.append_runs(&EntryRange { first: before.next(), bytes, runs: TermRuns::one(last) });
+    }
+
+    #[cold]
     fn append_runs(&mut self, range: &EntryRange) {
         let (total, mut before) = (range.count(), self.last().index);
         for &last in range.runs.as_slice() {
@@ -172,7 +184,7 @@ impl LogMeta {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn append_run(&mut self, run: Run) {
         let tail = &mut self.newest;
         assert!(run.last.index > tail.last.index, "a run has entries");
@@ -187,11 +199,17 @@ impl LogMeta {
             tail.bytes += run.bytes;
             return;
         }
-        if !is_empty {
-            self.older.push_back(*tail);
+        self.close_run();
+        self.newest = run;
+    }
+
+    /// Ends the newest run, before the next one begins.
+    #[cold]
+    fn close_run(&mut self) {
+        if self.newest.last.index != self.before {
+            self.older.push_back(self.newest);
         }
         self.before = self.newest.last.index;
-        self.newest = run;
     }
 
     /// Deletes the entries from `from` on.
@@ -227,11 +245,22 @@ impl LogMeta {
         self.older.back().map_or(self.start.index, |run| run.last.index)
     }
 
+    /// The entries from `first` to the end of the log, if `first` is in the newest run. They fit one message.
+    #[inline(always)]
+    pub(super) fn tail(&self, first: Index) -> Option<EntryRange> {
+        let Run { last, bytes } = self.newest;
+        (first > self.before && first <= last.index).then(|| EntryRange {
+            first,
+            bytes,
+            runs: TermRuns::one(last),
+        })
+    }
+
     /// The entries from `first` on, as many as fit one message; at least one where there is one.
     pub(super) fn slice(&self, first: Index, bytes_max: u64, entries_max: u64) -> EntryRange {
         assert!(first > self.start.index && first <= self.last().index.next(), "the range must be held");
-        if first > self.before && first <= self.last().index {
-            return EntryRange { first, bytes: self.newest.bytes, runs: TermRuns::one(self.newest.last) };
+        if let Some(tail) = self.tail(first) {
+            return tail;
         }
         let mut range = EntryRange { first, ..EntryRange::default() };
         for run in self.runs_from(self.run_of(first)) {

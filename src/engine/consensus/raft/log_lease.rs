@@ -71,6 +71,13 @@ impl Replica {
     /// Records the append of entries up to `last`, created at or after `created`.
     #[inline(always)]
     pub(super) fn record_age(&mut self, now: Now, last: Index, created: Option<NonZeroU64>) {
+        if self.ages.is_some() {
+            self.stamp(now, last, created);
+        }
+    }
+
+    #[inline(never)]
+    fn stamp(&mut self, now: Now, last: Index, created: Option<NonZeroU64>) {
         let (commit, pause) = (self.commit, self.settings.timing.heartbeat / STAMPS_PER_HEARTBEAT);
         let Some(ages) = &mut self.ages else { return };
         ages.newest = if mutant!(AppendSkipsLogLeaseRenewal) { ages.newest } else { now.monotonic };

@@ -53,6 +53,7 @@
 //! | only the payloads of some entries are corrupt | [`Replica::recover_lacking`]; when a write repeats such entries, replace them if the checksums match | other replicas have copies |
 //! | a proposal was appended | when [`Output::Commit`] reaches its last entry, compare that entry's term (`GroupLog::term_at`) | a later leader may have overwritten it, and no output reports that |
 //! | storage is synchronous | [`Replica::written`], while outputs are still drained | it costs less than an input |
+//! | outputs are carried out at once | [`Replica::poll_output_mut`] | it does not move them |
 //! | a connection closes | [`Input::Unreachable`] | a dead leader is replaced before the election timeout |
 //!
 //! # Names in the Raft paper

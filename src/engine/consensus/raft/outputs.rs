@@ -1,7 +1,7 @@
 //! The queue of outputs that the embedder has not polled yet.
 
 use alloc::vec::Vec;
-use core::{iter::once_with, mem};
+use core::{hint::cold_path, mem};
 
 use super::{contract::Output, types::Index};
 
@@ -22,9 +22,15 @@ impl Outputs {
     }
 
     /// Constructs the output in place, which saves a copy on the per-entry path.
-    #[inline]
+    #[inline(always)]
     pub(super) fn make(&mut self, output: impl FnOnce() -> Output) {
-        self.all.extend(once_with(output));
+        // An output that exists while the queue grows must be built on the stack, to be dropped on unwinding. The loop proves to the
+        // compiler that `push` does not grow the queue.
+        while self.all.len() == self.all.capacity() {
+            cold_path();
+            self.all.reserve(1);
+        }
+        self.all.push(output());
     }
 
     #[inline]
@@ -33,10 +39,26 @@ impl Outputs {
             self.taken += 1;
             return Some(mem::replace(&mut self.all[self.taken - 1], TAKEN));
         }
-        let last = self.all.pop();
+        let last = if self.taken < self.all.len() { self.all.pop() } else { None };
+        self.clear();
+        last
+    }
+
+    /// Takes the next output without moving it. It is dropped when the queue is found empty.
+    #[inline]
+    pub(super) fn next_mut(&mut self) -> Option<&mut Output> {
+        if self.taken >= self.all.len() {
+            self.clear();
+            return None;
+        }
+        self.taken += 1;
+        Some(&mut self.all[self.taken - 1])
+    }
+
+    #[inline]
+    fn clear(&mut self) {
         self.all.clear();
         self.taken = 0;
-        last
     }
 
     #[inline]
@@ -66,12 +88,24 @@ mod tests {
 
     proptest! {
         #[test]
-        fn behaves_like_a_queue_and_resets_when_empty(steps in proptest::collection::vec(0_u8..8, 0..100)) {
+        fn behaves_like_a_queue_and_resets_when_empty(steps in proptest::collection::vec(0_u8..10, 0..100)) {
             let (mut outputs, mut twin) = (Outputs::default(), VecDeque::new());
             for (step, index) in steps.into_iter().zip(1..) {
                 match step {
                     0 => prop_assert!(outputs.drain().eq(twin.drain(..))),
                     1..4 => prop_assert_eq!(outputs.pop_front(), twin.pop_front()),
+                    4 => {
+                        prop_assert_eq!(outputs.next_mut().cloned(), twin.pop_front());
+                        if twin.is_empty() {
+                            // However the queue is drained, it must not repeat the last output.
+                            let rest = match index % 3 {
+                                0 => outputs.next_mut().cloned(),
+                                1 => outputs.pop_front(),
+                                _ => outputs.drain().next(),
+                            };
+                            prop_assert_eq!(rest, None);
+                        }
+                    }
                     _ => {
                         outputs.make(|| Output::Commit(Index(index)));
                         twin.push_back(Output::Commit(Index(index)));

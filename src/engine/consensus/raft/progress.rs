@@ -193,6 +193,7 @@ impl Window {
     }
 
     /// Frees the messages that end at or before `index`.
+    #[inline(always)]
     pub(super) fn free_to(&mut self, index: Index) {
         while let Some(&(last, bytes)) = self.messages.front() {
             if last > index || mutant!(InflightWindowNeverFreed) {

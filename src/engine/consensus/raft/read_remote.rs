@@ -160,7 +160,7 @@ impl Replica {
     }
 
     /// Releases the held reads that the log has reached, and refuses all reads if the leader has changed.
-    #[inline]
+    #[inline(always)]
     pub(super) fn settle_follower_reads(&mut self) {
         if !self.follower_reads.is_empty() {
             self.release_held_reads();
@@ -168,6 +168,7 @@ impl Replica {
         }
     }
 
+    #[inline(never)]
     fn release_held_reads(&mut self) {
         let reached = self.reached_by_log();
         for (read, index) in self.follower_reads.held.extract_if(.., |(_, index)| *index <= reached) {
@@ -175,6 +176,7 @@ impl Replica {
         }
     }
 
+    #[inline(never)]
     fn refuse_reads_if_leader_changed(&mut self) {
         if self.follower_reads.leader == self.followed() {
             return;

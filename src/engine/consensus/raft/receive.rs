@@ -3,10 +3,12 @@
 //! A message is untrusted input. One that is malformed, misaddressed or impossible in its term is counted and dropped. No message
 //! may cause a panic.
 
+use core::hint::cold_path;
+
 use kotoba_base::limits::APPEND_ENTRIES_MAX;
 
 use super::{
-    message::{Append, Body, CampaignReason, Delegate, Message, SnapshotChunk, VoteKind},
+    message::{Append, AppendOutcome, Body, CampaignReason, Delegate, Message, SnapshotChunk, VoteKind},
     replica::Replica,
     role::{Follower, Role},
     types::{Index, Now, PayloadId, Position, ReplicaId, Term},
@@ -21,11 +23,50 @@ const PAYLOAD_BYTES_MAX: u64 = 1 << 40;
 const TERMS_MISSED_MAX: u64 = 1 << 32;
 
 impl Replica {
-    /// Validates a message, compares terms, and dispatches it.
+    /// Handles a message. Nearly all are appends and acknowledgements of the current term, to which no term rule applies. They take a
+    /// fast path with the same effect as `receive_any`.
+    #[inline(always)]
     pub(super) fn receive(&mut self, now: Now, message: &Message, payload: Option<PayloadId>) {
-        let Message { from, to, term, ref body } = *message;
-        if to != self.settings.id || from == to || term.0 > NUMBER_MAX || !is_well_formed(term, body) {
-            self.counters.hostile += 1;
+        let Message { from, term, ref body, .. } = *message;
+        if term == self.term() && self.has_valid_header(message) && !self.is_below_floor(term) {
+            match body {
+                Body::Append(append) => return self.receive_append(now, message, append, payload),
+                Body::AppendReply(reply) if matches!(reply.outcome, AppendOutcome::Accepted(_)) => {
+                    return self.on_append_reply(now, from, reply);
+                }
+                _ => {}
+            }
+        }
+        self.receive_any(now, message, payload);
+    }
+
+    /// Handles an append of the current term, with a valid header.
+    #[inline(never)]
+    fn receive_append(&mut self, now: Now, message: &Message, append: &Append, payload: Option<PayloadId>) {
+        if !append_is_well_formed(message.term, append) || append.is_repair_response() {
+            cold_path();
+            self.receive_any(now, message, payload);
+        } else if self.accept_leader(now, message.from) {
+            self.on_append(now, append, payload);
+        }
+    }
+
+    /// Counts a message that is dropped as invalid.
+    #[cold]
+    pub(super) fn count_hostile(&mut self) {
+        self.counters.hostile += 1;
+    }
+
+    fn has_valid_header(&self, message: &Message) -> bool {
+        message.to == self.settings.id && message.from != message.to && message.term.0 <= NUMBER_MAX
+    }
+
+    /// Validates a message, compares terms, and dispatches it.
+    #[inline(never)]
+    fn receive_any(&mut self, now: Now, message: &Message, payload: Option<PayloadId>) {
+        let Message { from, term, ref body, .. } = *message;
+        if !self.has_valid_header(message) || !is_well_formed(term, body) {
+            self.count_hostile();
             return;
         }
         if self.is_below_floor(term) {
@@ -33,7 +74,7 @@ impl Replica {
         }
         let term_max = Term(self.term().0.saturating_add(TERMS_MISSED_MAX));
         if term > term_max {
-            self.counters.hostile += 1;
+            self.count_hostile();
             // If the sender really has that term, catch up with it in steps.
             self.adopt_term(now, term_max);
             return;
@@ -109,10 +150,7 @@ impl Replica {
                     self.on_log_start(now, start);
                 }
             }
-            Body::AppendReply(reply) => {
-                self.record_response(now, from, reply.round);
-                self.on_append_reply(now, from, reply);
-            }
+            Body::AppendReply(ref reply) => self.on_append_reply(now, from, reply),
             Body::HeartbeatReply(reply) => {
                 self.record_response(now, from, reply.round);
                 self.on_heartbeat_reply(now, from, reply);
@@ -169,13 +207,8 @@ impl Replica {
     /// Accepts the sender as the leader of the current term, unless another is known. By Election Safety the message is then bogus.
     #[inline(always)]
     pub(super) fn accept_leader(&mut self, now: Now, from: ReplicaId) -> bool {
-        let has_other_leader = match &self.role {
-            Role::Leader(_) => true,
-            Role::Follower(Follower { leader: Some(following), .. }) => following.leader != from,
-            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Faulted(_) => false,
-        };
-        if has_other_leader {
-            self.counters.hostile += 1;
+        if self.follows_other_than(from) || matches!(self.role, Role::Leader(_)) {
+            self.count_hostile();
             return false;
         }
         self.follow(now, from);
@@ -196,7 +229,7 @@ fn is_well_formed(term: Term, body: &Body) -> bool {
             request.campaign_term == expected && sane(request.last) && valid_reason
         }
         Body::TimeoutNow(request) => sane(request.last),
-        Body::Append(append) => sane(append.prev) && append_is_well_formed(term, append),
+        Body::Append(append) => append_is_well_formed(term, append),
         Body::SnapshotChunk(chunk) => chunk_is_well_formed(term, chunk),
         Body::Delegate(delegate) => match &**delegate {
             Delegate::Send { chunk, .. } => chunk.delegated && chunk_is_well_formed(term, chunk),
@@ -230,8 +263,14 @@ fn chunk_is_well_formed(term: Term, chunk: &SnapshotChunk) -> bool {
         && meta.configuration.check().is_ok()
 }
 
+#[inline(always)]
 fn append_is_well_formed(term: Term, append: &Append) -> bool {
+    if !is_sane(term, append.prev) {
+        cold_path();
+        return false;
+    }
     let Some(last) = append.entries.last() else {
+        cold_path();
         return append.configurations.is_empty();
     };
     let mut before = append.prev;
@@ -240,20 +279,24 @@ fn append_is_well_formed(term: Term, append: &Append) -> bool {
         before = run;
         rises
     });
+    rising
+        && append.entries.first == append.prev.index.next()
+        && is_sane(term, last)
+        && append.entries.count() <= APPEND_ENTRIES_MAX
+        && append.entries.bytes <= PAYLOAD_BYTES_MAX
+        && (append.configurations.is_empty() || configurations_are_well_formed(append, last.index))
+}
+
+#[cold]
+fn configurations_are_well_formed(append: &Append, last: Index) -> bool {
     let mut at = append.prev.index;
     // Every entry may be a configuration: the log of a group without writes holds little else.
-    let configurations = append.configurations.iter().all(|entry| {
-        let inside = entry.index > at && entry.index <= last.index;
+    let are_valid = append.configurations.iter().all(|entry| {
+        let inside = entry.index > at && entry.index <= last;
         at = entry.index;
         inside && entry.configuration.check().is_ok()
     });
-    append.entries.first == append.prev.index.next()
-        && rising
-        && last.term <= term
-        && last.index.0 <= NUMBER_MAX
-        && append.entries.count() <= APPEND_ENTRIES_MAX
-        && append.entries.bytes <= PAYLOAD_BYTES_MAX
-        && configurations
+    are_valid
         && !(mutant!(AppendWithManyConfigsRefused)
             && append.configurations.len() > kotoba_base::limits::MEMBERS_MAX)
 }

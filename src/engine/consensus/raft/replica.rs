@@ -330,6 +330,20 @@ impl Replica {
             return;
         }
         let before = self.monotonic_state();
+        // Messages are the most frequent input, and a test costs less than the jump table.
+        if let Input::Message { ref message, payload } = *input {
+            self.receive(now, message, payload);
+        } else {
+            self.dispatch(now, input);
+        }
+        self.settle_follower_reads();
+        self.report_role();
+        self.check_invariants();
+        self.check_monotone(&before);
+    }
+
+    #[inline(never)]
+    fn dispatch(&mut self, now: Now, input: &Input) {
         match *input {
             Input::Tick => self.tick(now),
             Input::Message { ref message, payload } => self.receive(now, message, payload),
@@ -350,10 +364,6 @@ impl Replica {
             Input::TransferLeadership(to) => self.transfer(now, to),
             Input::DiskFull(full) => self.set_disk_full(now, full),
         }
-        self.settle_follower_reads();
-        self.report_role();
-        self.check_invariants();
-        self.check_monotone(&before);
     }
 
     /// [`Input::Persisted`] for synchronous storage. It may be called for an [`Output::Write`] while outputs are being drained, and
@@ -363,7 +373,7 @@ impl Replica {
             self.persisted(now, token, Ok(()));
             self.settle_follower_reads();
             if self.role.kind() != self.reported.role {
-                self.report_role();
+                self.report_if_changed();
             }
         }
     }
@@ -372,6 +382,13 @@ impl Replica {
     #[inline]
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
+    }
+
+    /// Like [`poll_output`](Self::poll_output), but lends the output, which is large, instead of moving it. The caller may take its
+    /// contents. The outputs are drained only once `None` has been returned.
+    #[inline]
+    pub fn poll_output_mut(&mut self) -> Option<&mut Output> {
+        self.outputs.next_mut()
     }
 
     /// Drains all outputs, faster than [`poll_output`](Self::poll_output). Outputs left in the iterator are lost.
@@ -589,10 +606,16 @@ impl Replica {
     }
 
     /// Emits a message of the current term.
-    #[inline(always)]
     pub(super) fn send(&mut self, to: ReplicaId, body: Body) {
-        let message = self.message(to, body);
-        self.outputs.make(|| Output::Send(message));
+        self.send_with(to, || body);
+    }
+
+    /// Like `send`, but constructs the message in place: see [`Outputs::make`].
+    #[inline(always)]
+    pub(super) fn send_with(&mut self, to: ReplicaId, body: impl FnOnce() -> Body) {
+        let (from, term) = (self.settings.id, self.term());
+        assert!(to != from, "a replica sends no message to itself");
+        self.outputs.make(|| Output::Send(Message { from, to, term, body: body() }));
     }
 
     /// A message of the current term.
@@ -613,6 +636,21 @@ impl Replica {
 
     #[inline(always)]
     fn report_role(&mut self) {
+        let RoleReport { role, term, leader } = self.reported;
+        // Cheaper than making a report, and true after nearly every step.
+        let is_unchanged = term == self.term()
+            && role == self.role.kind()
+            && match &self.role {
+                Role::Follower(Follower { leader: Some(following), .. }) => leader == Some(following.leader),
+                _ => role == RoleKind::Leader,
+            };
+        if !is_unchanged {
+            self.report_if_changed();
+        }
+    }
+
+    #[cold]
+    fn report_if_changed(&mut self) {
         let report = self.report();
         if self.reported != report {
             self.reported = report;
@@ -621,6 +659,7 @@ impl Replica {
     }
 
     /// Stops the replica permanently: after a failed write the disk's contents are unknown.
+    #[cold]
     pub(super) fn fault(&mut self, fault: WriteFault) {
         if !mutant!(FaultedLeaderDropsWaiters) {
             self.end_leadership();
@@ -631,6 +670,7 @@ impl Replica {
         assert_eq!(self.role.kind(), RoleKind::Faulted);
     }
 
+    #[inline(never)]
     fn refuse_when_faulted(&mut self, input: &Input) {
         let refusal = match input {
             Input::Propose(proposal) => {

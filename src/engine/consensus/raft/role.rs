@@ -148,12 +148,12 @@ impl Leader {
 
     #[inline]
     pub(super) fn progress(&self, replica: ReplicaId) -> Option<&Progress> {
-        self.slot(replica).map(|at| &self.followers[at].1)
+        self.followers.iter().find(|(id, _)| *id == replica).map(|(_, progress)| progress)
     }
 
     #[inline]
     pub(super) fn progress_mut(&mut self, replica: ReplicaId) -> Option<&mut Progress> {
-        self.slot(replica).map(|at| &mut self.followers[at].1)
+        self.followers.iter_mut().find(|(id, _)| *id == replica).map(|(_, progress)| progress)
     }
 }
 

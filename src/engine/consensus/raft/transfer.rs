@@ -81,6 +81,13 @@ impl Replica {
     /// proposal made here gets its result.
     #[inline(always)]
     pub(super) fn maybe_send_timeout_now(&mut self, now: Now) {
+        if matches!(&self.role, Role::Leader(leader) if leader.transfer.is_some()) {
+            self.continue_transfer(now);
+        }
+    }
+
+    #[cold]
+    fn continue_transfer(&mut self, now: Now) {
         let (last, commit) = (self.log.last(), self.commit);
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(Transfer { to, sent_in, .. }) = leader.transfer else { return };

@@ -42,6 +42,7 @@ impl Replica {
     }
 
     /// Follows `leader`, whose message just arrived, and resets the election timer. Election Safety: the term has no other leader.
+    #[inline(always)]
     pub(super) fn follow(&mut self, now: Now, leader: ReplicaId) {
         assert!(!matches!(self.role, Role::Leader(_)), "a leader follows nobody in its own term");
         self.end_promise_to_earlier_leader();

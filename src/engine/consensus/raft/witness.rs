@@ -143,6 +143,7 @@ impl Replica {
     }
 
     /// A witness has nothing to apply, so it purges its committed entries once they would fill one message.
+    #[inline(never)]
     pub(super) fn compact_as_witness(&mut self) {
         self.applied = self.announced;
         if self.applied.0 - self.log.start().index.0 >= self.settings.limits.append_entries {
