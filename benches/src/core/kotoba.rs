@@ -1,13 +1,13 @@
 //! The core of KotobaDB Cluster: it decides about ranges of entries; their payloads stay in the buffers they came in.
 
-use std::{collections::VecDeque, iter::once_with, time::Duration};
+use std::{collections::VecDeque, hint::cold_path, mem, time::Duration};
 
 use kotoba_db_cluster::{
     limits::APPEND_BYTES_MAX,
     raft::{
-        AppendPlan, Body, BootEpoch, Configuration, EntryRange, EntrySource, HardState, Index, Input, Limits,
-        Now, Output, PayloadId, Position, Proposal, Replica, ReplicaId, Restored, RoleKind, Settings,
-        SnapshotMeta, Term, Timing, WritePlan,
+        Append, AppendPlan, Body, BootEpoch, Configuration, EntrySource, HardState, Index, Input, Limits,
+        Message, Now, Output, PayloadId, Position, Proposal, Replica, ReplicaId, Restored, RoleKind,
+        Settings, SnapshotMeta, Term, TimeoutNow, Timing, WritePlan,
     },
 };
 
@@ -35,7 +35,7 @@ enum Cargo {
     #[default]
     Nothing,
     Piece(Piece),
-    Pieces(Vec<Piece>),
+    Pieces(Box<[Piece]>),
 }
 
 /// Something that is to be handed to a replica.
@@ -54,13 +54,18 @@ struct Member {
 }
 
 pub(crate) struct Kotoba {
+    cluster: Cluster,
+    /// What was under way when everything last arrived.
+    arriving: Vec<Arriving>,
+    leader: usize,
+}
+
+/// The replicas and the network between them.
+struct Cluster {
     members: Vec<(Replica, Member)>,
     /// What is under way.
     leaving: Vec<Arriving>,
-    /// What was under way when everything last arrived.
-    arriving: Vec<Arriving>,
     now: Now,
-    leader: usize,
     nothing: Payloads,
 }
 
@@ -85,107 +90,116 @@ impl Kotoba {
             let replica = Replica::recover(settings, restored, Now::default()).expect("a sound beginning");
             (replica, Member { log: VecDeque::new(), applied: START, compacted: START, sum: 0 })
         };
-        let mut group = Self {
+        let cluster = Cluster {
             members: (1..=nodes).map(member).collect(),
             leaving: Vec::new(),
-            arriving: Vec::new(),
             now: Now::default(),
-            leader: 0,
             nothing: Payloads::new(0, 1),
         };
+        let mut group = Self { cluster, arriving: Vec::new(), leader: 0 };
         group.elect();
         group
     }
 
     fn elect(&mut self) {
         let leads = |(replica, _): &(Replica, Member)| replica.role().role == RoleKind::Leader;
-        while !self.members.iter().any(leads) {
+        while !self.cluster.members.iter().any(leads) {
             self.pass(Duration::from_millis(50));
         }
-        self.leader = self.members.iter().position(leads).expect("one was just elected");
+        self.leader = self.cluster.members.iter().position(leads).expect("one was just elected");
     }
 
     fn pass(&mut self, time: Duration) {
-        self.now.monotonic = self.now.monotonic + time;
-        for at in 0..self.members.len() {
-            self.handle(at, &Input::Tick, &mut Cargo::default());
+        self.cluster.now.monotonic = self.cluster.now.monotonic + time;
+        for at in 0..self.cluster.members.len() {
+            self.cluster.handle(at, &Input::Tick, &mut Cargo::default());
         }
         self.settle();
     }
 
-    /// Hands an input to a replica and does what follows.
-    fn handle(&mut self, at: usize, input: &Input, cargo: &mut Cargo) {
-        let Self { members, leaving, now, nothing, .. } = self;
-        let (replica, member) = &mut members[at];
-        replica.step(*now, input);
-        loop {
-            let mut written = None;
-            for output in replica.drain_outputs() {
-                match output {
-                    Output::Write(WritePlan { token, truncate_from, append, .. }) => {
-                        if let Some(from) = truncate_from {
-                            member.truncate(from);
-                        }
-                        if let Some(append) = &append {
-                            member.store(append, std::mem::take(cargo), nothing);
-                        }
-                        if let Some(token) = written.replace(token) {
-                            let input = Input::Persisted { token, result: Ok(()) };
-                            leaving.push(Arriving { to: at, input, cargo: Cargo::default() });
-                        }
-                    }
-                    Output::Send(message) => {
-                        let cargo = match &message.body {
-                            Body::Append(append) => member.gather(&append.entries),
-                            _ => Cargo::default(),
-                        };
-                        let to = usize::try_from(message.to.0 - 1).expect("a handful of replicas");
-                        let payload = (!matches!(cargo, Cargo::Nothing)).then_some(PayloadId(0));
-                        // Made where it lies: `push` would copy it there.
-                        leaving.extend(once_with(|| Arriving {
-                            to,
-                            input: Input::Message { message, payload },
-                            cargo,
-                        }));
-                    }
-                    Output::Commit(upto) => {
-                        member.apply(upto);
-                        if upto.0 - member.compacted.0 > KEPT_MAX {
-                            member.compacted = upto;
-                            let input = Input::Compact { index: upto, keep_bytes: 0, most_bytes: u64::MAX };
-                            leaving.push(Arriving { to: at, input, cargo: Cargo::default() });
-                        }
-                    }
-                    Output::Purge(meta) => {
-                        while member.log.front().is_some_and(|piece| piece.end() <= meta.position.index.0 + 1)
-                        {
-                            member.log.pop_front();
-                        }
-                    }
-                    Output::Proposed { .. } | Output::RoleChanged(_) | Output::Members(_) => {}
-                    other => unreachable!("nobody asked for {other:?}"),
-                }
-            }
-            let Some(token) = written else { return };
-            replica.written(*now, token);
-        }
-    }
-
     /// Everything that is under way arrives.
     fn settle(&mut self) {
-        let mut arriving = std::mem::take(&mut self.arriving);
-        while !self.leaving.is_empty() {
-            std::mem::swap(&mut self.leaving, &mut arriving);
-            for Arriving { to, input, cargo } in &mut arriving {
-                self.handle(*to, input, cargo);
+        let Self { cluster, arriving, .. } = self;
+        while !cluster.leaving.is_empty() {
+            mem::swap(&mut cluster.leaving, arriving);
+            for Arriving { to, input, cargo } in &mut *arriving {
+                cluster.handle(*to, input, cargo);
             }
             arriving.clear();
         }
-        self.arriving = arriving;
+    }
+}
+
+impl Cluster {
+    /// Hands an input to a replica and does what follows.
+    #[inline(always)]
+    fn handle(&mut self, at: usize, input: &Input, cargo: &mut Cargo) {
+        let Self { members, leaving, now, nothing } = self;
+        let (replica, member) = &mut members[at];
+        replica.step(*now, input);
+        while let Some(output) = replica.poll_output_mut() {
+            match *output {
+                Output::Write(WritePlan { token, truncate_from, ref append, .. }) => {
+                    if let Some(from) = truncate_from {
+                        member.truncate(from);
+                    }
+                    if let Some(append) = append {
+                        member.store(append, cargo, nothing);
+                    }
+                    replica.written(*now, token);
+                }
+                Output::Send(ref mut message) => {
+                    let to = usize::try_from(message.to.0 - 1).expect("a handful of replicas");
+                    let entries = match &message.body {
+                        Body::Append(Append { entries, .. }) => {
+                            entries.last().map(|last| (entries.first, last.index))
+                        }
+                        _ => None,
+                    };
+                    // If `push_mut` cannot grow the queue, the message goes there without a copy on the stack.
+                    while leaving.len() == leaving.capacity() {
+                        cold_path();
+                        leaving.reserve(1);
+                    }
+                    let placeholder = Body::TimeoutNow(TimeoutNow { last: Position::ZERO });
+                    let message = Message { body: mem::replace(&mut message.body, placeholder), ..*message };
+                    let input = Input::Message { message, payload: entries.map(|_| PayloadId(0)) };
+                    let arriving = leaving.push_mut(Arriving { to, input, cargo: Cargo::Nothing });
+                    if let Some((first, last)) = entries {
+                        arriving.cargo = member.gather(first.0, last.0 + 1);
+                    }
+                }
+                Output::Commit(upto) => {
+                    member.apply(upto);
+                    if upto.0 - member.compacted.0 > KEPT_MAX {
+                        cold_path();
+                        member.compacted = upto;
+                        let input = Input::Compact { index: upto, keep_bytes: 0, most_bytes: u64::MAX };
+                        leaving.push(Arriving { to: at, input, cargo: Cargo::default() });
+                    }
+                }
+                Output::Proposed { .. } => {}
+                ref other => member.handle_rare(other),
+            }
+        }
     }
 }
 
 impl Member {
+    #[cold]
+    fn handle_rare(&mut self, output: &Output) {
+        match output {
+            Output::Purge(meta) => {
+                while self.log.front().is_some_and(|piece| piece.end() <= meta.position.index.0 + 1) {
+                    self.log.pop_front();
+                }
+            }
+            Output::RoleChanged(_) | Output::Members(_) => {}
+            other => unreachable!("nobody asked for {other:?}"),
+        }
+    }
+
+    #[cold]
     fn truncate(&mut self, from: Index) {
         while let Some(piece) = self.log.pop_back_if(|piece| piece.end() > from.0) {
             if piece.first < from.0 {
@@ -195,18 +209,24 @@ impl Member {
         }
     }
 
-    fn store(&mut self, append: &AppendPlan, cargo: Cargo, nothing: &Payloads) {
+    #[inline(always)]
+    fn store(&mut self, append: &AppendPlan, cargo: &mut Cargo, nothing: &Payloads) {
         let first = append.range.first.0;
         match append.source {
-            EntrySource::Payload(_) => match cargo {
+            EntrySource::Payload(_) => match mem::take(cargo) {
                 Cargo::Nothing => unreachable!("a payload came with the input"),
                 Cargo::Piece(piece) => self.store_from(first, piece),
-                Cargo::Pieces(pieces) => pieces.into_iter().for_each(|piece| self.store_from(first, piece)),
+                Cargo::Pieces(pieces) => self.store_all(first, pieces),
             },
             EntrySource::Empty | EntrySource::Configuration(_) => {
                 self.log.push_back(Piece { first, payloads: nothing.clone() });
             }
         }
+    }
+
+    #[inline(never)]
+    fn store_all(&mut self, first: u64, pieces: Box<[Piece]>) {
+        pieces.into_iter().for_each(|piece| self.store_from(first, piece));
     }
 
     /// Stores the part of a piece from `first` on: messages may begin with what is here already.
@@ -217,31 +237,30 @@ impl Member {
         if at >= first {
             self.log.push_back(Piece { first: at, ..piece });
         } else if piece.end() > first {
+            cold_path();
             let known = u32::try_from(first - at).expect("part of a piece");
             self.log.push_back(Piece { first, payloads: piece.payloads.part(known, piece.payloads.len()) });
         }
     }
 
     /// The pieces that hold a range of entries, without copying any.
-    fn gather(&self, range: &EntryRange) -> Cargo {
-        let Some(last) = range.last() else { return Cargo::default() };
-        let (first, end) = (range.first.0, last.index.0 + 1);
-        if let Some(newest) = self.log.back().filter(|piece| (piece.first, piece.end()) == (first, end)) {
-            return Cargo::Piece(newest.clone());
+    #[inline(always)]
+    fn gather(&self, first: u64, end: u64) -> Cargo {
+        match self.log.back().filter(|piece| piece.first == first && piece.end() == end) {
+            Some(newest) => Cargo::Piece(newest.clone()),
+            None => Cargo::Pieces(self.gather_parts(first, end)),
         }
-        let begins = self.piece_of(first);
-        let mut pieces = self.log.range(begins..).take_while(|piece| piece.first < end).map(|piece| {
+    }
+
+    #[inline(never)]
+    fn gather_parts(&self, first: u64, end: u64) -> Box<[Piece]> {
+        let pieces = self.log.range(self.piece_of(first)..).take_while(|piece| piece.first < end);
+        let part = |piece: &Piece| {
             let (from, to) = (first.max(piece.first), end.min(piece.end()));
-            if (from, to) == (piece.first, piece.end()) {
-                return piece.clone();
-            }
             let place = |index: u64| u32::try_from(index - piece.first).expect("part of a piece");
             Piece { first: from, payloads: piece.payloads.part(place(from), place(to)) }
-        });
-        match (pieces.next(), pieces.next()) {
-            (Some(piece), None) => Cargo::Piece(piece),
-            (one, other) => Cargo::Pieces(one.into_iter().chain(other).chain(pieces).collect()),
-        }
+        };
+        pieces.map(part).collect()
     }
 
     /// The piece that holds an entry: nearly always one of the newest.
@@ -257,11 +276,18 @@ impl Member {
         let next = self.applied.0 + 1;
         self.applied = upto;
         // A follower hears of it with the next piece.
-        let mut newest = self.log.iter().rev().take(2);
-        if let Some(piece) = newest.find(|piece| (piece.first, piece.end()) == (next, upto.0 + 1)) {
-            self.sum += piece.payloads.sum();
-            return;
+        let whole = |behind: usize| {
+            let piece = self.log.get(self.log.len().wrapping_sub(behind))?;
+            (piece.first == next && piece.end() == upto.0 + 1).then_some(piece)
+        };
+        match whole(1).or_else(|| whole(2)) {
+            Some(piece) => self.sum += piece.payloads.sum(),
+            None => self.apply_parts(next, upto),
         }
+    }
+
+    #[inline(never)]
+    fn apply_parts(&mut self, next: u64, upto: Index) {
         let begins = self.piece_of(next);
         for piece in self.log.range(begins..).take_while(|piece| piece.first <= upto.0) {
             let (from, to) = (next.max(piece.first), (upto.0 + 1).min(piece.end()));
@@ -285,13 +311,13 @@ impl Group for Kotoba {
             let payloads = payloads.part(part * most, payloads.len().min((part + 1) * most));
             let proposal = Proposal { count: payloads.len(), bytes: payloads.bytes(), payload: PayloadId(0) };
             let mut cargo = Cargo::Piece(Piece { first: 0, payloads });
-            self.handle(self.leader, &Input::Propose(proposal), &mut cargo);
+            self.cluster.handle(self.leader, &Input::Propose(proposal), &mut cargo);
         }
         self.settle();
     }
 
     fn finish(&mut self) -> Vec<u64> {
         self.pass(Timing::default().heartbeat);
-        self.members.iter().map(|(_, member)| member.sum).collect()
+        self.cluster.members.iter().map(|(_, member)| member.sum).collect()
     }
 }
