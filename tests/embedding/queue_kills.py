@@ -1,10 +1,12 @@
-"""queue_kills.py PROGRAM KILLS: kills and pauses members of examples/queue.rs while clients ask any member.
+"""queue_kills.py PROGRAM KILLS [RELEASED]: kills and pauses members of examples/queue.rs while clients ask any member.
 
-Every item that was pushed must come out once, and in its client's order.
+Every item that was pushed must come out once, and in its client's order. With the program of the last release, the cluster begins on
+that and is upgraded member by member.
 """
 
 import itertools
 import random
+import shutil
 import signal
 import socket
 import subprocess
@@ -37,13 +39,14 @@ def free_base():
 
 
 class Cluster:
-    def __init__(self, program, home):
+    def __init__(self, program, released, home):
         self.program, self.home, self.base, self.processes = program, home, free_base(), {}
+        self.programs = dict.fromkeys(MEMBERS, released)
         self.answers = self.retries = 0
 
     def start(self, member, mode):
         with (self.home / "log").open("a") as log:
-            command = [self.program, str(member), str(self.base), self.home / str(member), mode]
+            command = [self.programs[member], str(member), str(self.base), self.home / str(member), mode]
             self.processes[member] = subprocess.Popen(command, stderr=log)
 
     def kill(self, member):
@@ -105,15 +108,26 @@ def disturb(cluster, kills):
         kills -= len(victims)
 
 
-def fall_behind(cluster):
+def restart(cluster, member, loses_disk=False):
+    cluster.kill(member)
+    if loses_disk:
+        shutil.rmtree(cluster.home / str(member))
+    cluster.programs[member] = cluster.program
+    cluster.start(member, "bootstrap")
+    cluster.ask("list", [member])
+
+
+def fall_behind(cluster, member, program):
     """Keeps a member down until it needs a snapshot."""
-    cluster.kill(3)
+    installs = (cluster.home / "log").read_text().count("installed a snapshot")
+    cluster.kill(member)
+    cluster.programs[member] = program
     goal = cluster.answers + ANSWERS_TO_OUTRUN_LOG
     while cluster.answers < goal:
         cluster.await_answers()
-    cluster.start(3, "resume")
-    cluster.ask("list", [3])
-    assert "installed a snapshot" in (cluster.home / "log").read_text()
+    cluster.start(member, "resume")
+    cluster.ask("list", [member])
+    assert (cluster.home / "log").read_text().count("installed a snapshot") > installs
 
 
 def check(cluster, kills):
@@ -125,7 +139,12 @@ def check(cluster, kills):
     with ThreadPoolExecutor(6) as pool:
         clients = [pool.submit(work, cluster, client, stop) for client in "abcdef"]
         try:
-            fall_behind(cluster)
+            fall_behind(cluster, 1, cluster.program)
+            if cluster.programs[3] != cluster.program:
+                restart(cluster, 2)
+                fall_behind(cluster, 3, cluster.programs[3])
+                restart(cluster, 3)
+            restart(cluster, 2, loses_disk=True)
             disturb(cluster, kills)
         finally:
             stop.set()
@@ -137,12 +156,13 @@ def check(cluster, kills):
         own = [item for item in seen + left if item[0] == client]
         assert own == sorted(own)
     log = (cluster.home / "log").read_text()
+    assert "differ" not in log
     print(f"{kills} kills, {cluster.answers} answers, {cluster.retries} retries, {log.count('compacted')} compactions: exactly once")
 
 
 def main():
     with tempfile.TemporaryDirectory() as home:
-        cluster = Cluster(sys.argv[1], Path(home))
+        cluster = Cluster(sys.argv[1], (sys.argv[3:] or sys.argv[1:])[0], Path(home))
         try:
             check(cluster, int(sys.argv[2]))
         finally:

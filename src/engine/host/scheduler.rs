@@ -433,7 +433,7 @@ impl<M: StateMachine, T> Host<M, T> {
             Work::Reconfigure(group, change, tag) => return self.engine.reconfigure(group, change, tag),
             Work::Oversized(tag) => self.engine.refuse(tag, RequestError::TooLarge),
             Work::ReadLocal(group, query, index, tag) => {
-                self.engine.read_local(now, group, (query, index), tag)
+                self.engine.read_local(now, group, (query, index), tag);
             }
             Work::Transfer(group, Some(to), tag) if self.is_silent(now, group, to) => {
                 self.engine.refuse_change(tag, RequestError::NoSuccessor);

@@ -123,7 +123,7 @@ impl<D: AppendDisk> Survivor<D> {
         match self.snapshots.read_file(&attachment) {
             Err(DiskError::NotFound) => {}
             bytes => {
-                bytes.and_then(|it| replace_file(snapshots, &attachment, &it)).map_err(StartError::Disk)?
+                bytes.and_then(|it| replace_file(snapshots, &attachment, &it)).map_err(StartError::Disk)?;
             }
         }
         let position = checkpoint.map_or(log.start.position, |file| file.position);

@@ -105,8 +105,7 @@ impl<M: Application, T> Service<M, T> {
     /// Sets the floor of a replica that has just started, before its first input.
     pub(crate) fn begin_admission(&mut self, group: GroupId) {
         let Some(status) = self.host.replica(group).map(Replica::status) else { return };
-        if let Some(&floor) = self.admissions.floors.get(&group).filter(|_| !mutant!(FloorForgottenAtRestart))
-        {
+        if let Some(&floor) = self.admissions.floors.get(&group) {
             self.set_floor(group, floor);
         } else if is_untouched(&status) && !mutant!(EmptiedMemberVotes) {
             self.set_floor(group, Replica::SILENT);

@@ -94,7 +94,7 @@ pub trait Application {
     ///
     /// # Errors
     /// If the machine's storage fails.
-    fn engine_rows(&self) -> Result<Vec<(Vec<u8>, Vec<u8>)>, ApplyError> {
+    fn engine_rows(&self) -> Result<Vec<EngineRow>, ApplyError> {
         Ok(Vec::new())
     }
 
@@ -109,6 +109,9 @@ pub trait Application {
         true
     }
 }
+
+/// A key and a value of [`Commit::engine_rows`].
+pub type EngineRow = (Vec<u8>, Vec<u8>);
 
 type ApplyBatch<M, R> = fn(&mut M, &[(Position, Bytes)], &mut Vec<R>) -> Result<(), ApplyError>;
 

@@ -12,7 +12,7 @@ use kotoba_host::{ConfigurationChange, GroupId, Index, Position, ReplicaId, Requ
 use crate::{
     Change, Service, ServiceError,
     application::Application,
-    machine::{Answer, AnswerKind},
+    machine::{AnswerKind, AnswerOf},
     state::{
         entry::{RequestId, SessionLimits, Stamp},
         time::millis,
@@ -106,7 +106,7 @@ impl<M: Application, T> Service<M, T> {
                 self.host.propose(request_tag.group, self.command_entry(body), HostTag::Request(request_tag));
             }
             Operation::Propose => {
-                self.respond(request_tag, AttemptResult::Retry(ServiceError::Unavailable), &[])
+                self.respond(request_tag, AttemptResult::Retry(ServiceError::Unavailable), &[]);
             }
             Operation::Change(change, first_leader) => {
                 self.execute_change(request_tag, &change, first_leader);
@@ -140,7 +140,7 @@ impl<M: Application, T> Service<M, T> {
         match *change {
             Change::AddVoter(id, _) => self.host.add_voter(group, id, tag),
             Change::AddLearner(id, _) => {
-                self.host.reconfigure(group, ConfigurationChange::AddLearner(id), tag)
+                self.host.reconfigure(group, ConfigurationChange::AddLearner(id), tag);
             }
             Change::Remove(id) => self.host.reconfigure(group, ConfigurationChange::Remove(id), tag),
             Change::TransferLeadership(to) if to == own || to.is_none() && first_leader != own => {
@@ -156,11 +156,7 @@ impl<M: Application, T> Service<M, T> {
         }
     }
 
-    pub(crate) fn on_answer(
-        &mut self,
-        tag: HostTag,
-        result: Result<Response<Answer<M::Reply, M::Snapshot>>, RequestError>,
-    ) {
+    pub(crate) fn on_answer(&mut self, tag: HostTag, result: Result<Response<AnswerOf<M>>, RequestError>) {
         let request_tag = match tag {
             HostTag::Request(request_tag) => request_tag,
             HostTag::Control(group) => return self.control_ended(group, result.is_ok()),

@@ -38,10 +38,10 @@ impl<M: Application> fmt::Debug for Export<M> {
 }
 
 /// Makes an export the initial state of a group whose founders are [`Settings::addresses`]. Every founder does that before it opens its
-/// disks. Disks that have had the group are left as they are.
+/// disks. Disks that have imported this export before are left as they are.
 ///
 /// # Errors
-/// If a disk fails or belongs to another member, or the export is damaged.
+/// If a disk fails or belongs to another member, has the group from another origin, or the export is damaged.
 pub fn import<D: AppendDisk>(
     settings: &Settings,
     group: GroupId,

@@ -16,7 +16,7 @@ use crate::{
     Service, ServiceError,
     application::Application,
     machine::QuestionKind,
-    protocol::{Call, Reply, Request as ClientRequest, Topology},
+    protocol::{Call, Cursor, Reply, Request as ClientRequest, Topology},
     requests::{Caller, Request, Session},
     serialized::{decode, to_vec},
     state::time::millis,
@@ -33,7 +33,7 @@ pub(crate) struct Gateway<T> {
 
 #[derive(Debug)]
 struct Subscriber<T> {
-    after: Index,
+    after: Cursor,
     /// When it gets an empty page, which shows that this member still works.
     deadline: Instant,
     tag: T,

@@ -16,6 +16,7 @@ use crate::{
     serialized::encode,
     state::{
         EngineState, StateView,
+        checksum::CheckResult,
         entry::{Control, Entry, RequestId},
     },
 };
@@ -45,7 +46,7 @@ pub(crate) struct News {
     /// The state was replaced, and the events up to this index are unknown.
     pub(crate) events_lost_to: Option<Index>,
     pub(crate) events: Vec<(Index, Bytes)>,
-    pub(crate) checks: Vec<(Index, u64)>,
+    pub(crate) checks: Vec<CheckResult>,
 }
 
 /// The query of a [`Deduplicated`] machine.
@@ -73,7 +74,8 @@ pub(crate) enum AnswerKind<R, S> {
 }
 
 type EncodedReply = Result<Arc<[u8]>, ServiceError>;
-type AnswerOf<M> = Answer<<M as application::Application>::Reply, <M as application::Application>::Snapshot>;
+pub(crate) type AnswerOf<M> =
+    Answer<<M as application::Application>::Reply, <M as application::Application>::Snapshot>;
 
 /// The snapshot of a [`Deduplicated`] machine, or why there is none.
 #[derive(Debug)]
@@ -93,7 +95,7 @@ impl<M: application::Application> Deduplicated<M> {
         let durable = inner.durable_index();
         let stored = durable.unwrap_or_default();
         // A machine that has lost its storage must not continue from the attachment.
-        let mut state = attachment.filter(|it| stored > Index::ZERO && it.header.last_command <= stored);
+        let mut state = attachment.filter(|it| it.header.last_command <= stored);
         if durable.is_some() && M::PLAIN.is_none() {
             let rows = inner.engine_rows().map_err(|error| format!("engine_rows has failed: {error}"))?;
             let from_rows = EngineState::from_rows(&rows).map_err(|error| format!("engine_rows: {error}"))?;
@@ -169,6 +171,9 @@ impl<M: application::Application> Deduplicated<M> {
             }
         };
         let EngineState { header, sessions, .. } = &mut self.state;
+        if header.version > 0 {
+            sessions.expire_closed(header.clock.now_ms);
+        }
         let reply = match sessions.admit((index, header.clock.now_ms), limits, id, &command) {
             Ok(Some(first)) => {
                 let pending = run.commands.iter().position(|(position, _)| position.index == first.index);
@@ -193,9 +198,6 @@ impl<M: application::Application> Deduplicated<M> {
             }
             Ok(None) => self.execute(*position, command),
             Err(error) => {
-                if id.acked_below == u64::MAX && header.version > 0 {
-                    sessions.expire(index);
-                }
                 return Ok(Answer(AnswerKind::Command(index, Err(error))));
             }
         };
@@ -206,8 +208,9 @@ impl<M: application::Application> Deduplicated<M> {
     /// A member that cannot decode a newer command must end up like one that can, so both refuse it.
     fn execute(&mut self, position: Position, command: Bytes) -> EncodedReply {
         let version = self.state.version();
-        let refused =
-            |reason| ServiceError::Refused(format!("version {version} has no such command: {reason}"));
+        let refused = |reason| {
+            ServiceError::Refused(format!("the group's version {version} has no such command: {reason}"))
+        };
         let command = M::Command::decode(command).map_err(refused)?;
         if M::version_of(&command) > version && !mutant!(NewerCommandApplied) {
             return Err(refused("upgrade all members first".into()));
@@ -263,9 +266,8 @@ impl<M: application::Application> Deduplicated<M> {
                     inner.on_timer(&mut Context::new(position, state, &mut news.events), id);
                 }
             }
-            Control::Check(leaders) => {
-                state.header.checksum.check(position.index, leaders, inner.digest());
-                news.checks.extend(state.header.checksum.result());
+            Control::Check(basis) => {
+                news.checks.push(state.header.checksum.check(position.index, basis, inner.digest()));
             }
         }
     }
@@ -273,7 +275,7 @@ impl<M: application::Application> Deduplicated<M> {
 
 impl News {
     fn after(state: &EngineState) -> Self {
-        let checks = state.header.checksum.result().into_iter().collect();
+        let checks = Vec::from_iter(Some(state.header.checksum.last).filter(|last| last.index > Index::ZERO));
         Self { events_lost_to: Some(state.header.last_event), events: Vec::new(), checks }
     }
 }
@@ -336,9 +338,9 @@ impl<M: application::Application> StateMachine for Deduplicated<M> {
         let Position { index, term } = snapshot.position();
         let mut state =
             EngineState::from_records(index, || snapshot.record().map_err(|error| format!("{error}")))?;
-        if state.version() > *M::VERSIONS.end() || self.missing_version.is_some() {
+        if state.version() > *M::VERSIONS.end() {
             // The host keeps the file, so an upgraded program restores it.
-            self.missing_version.get_or_insert(state.version());
+            self.missing_version = Some(state.version());
             while let left @ 1.. = snapshot.remaining().min(4096) as usize {
                 snapshot.fill(&mut [0; 4096][..left])?;
             }
@@ -357,12 +359,13 @@ impl<M: application::Application> StateMachine for Deduplicated<M> {
             state.replace_rows(&self.inner.engine_rows()?);
         }
         (self.news, self.state, self.stored) = (News::after(&state), state, Index::ZERO);
+        self.missing_version = None;
         self.inner.commit(Commit(&mut self.state))
     }
 
     fn durable_index(&self) -> Option<Index> {
         let durable = self.inner.durable_index()?;
-        let is_in_rows = M::PLAIN.is_none() && (durable > self.stored || self.attached >= self.stored);
+        let is_in_rows = M::PLAIN.is_none() && durable > self.stored;
         Some(if is_in_rows || mutant!(SessionsNotAwaited) { durable } else { self.attached })
     }
 

@@ -32,7 +32,6 @@ use crate::{
     group::{Group, attachment},
     machine::QuestionKind,
     requests::{Caller, Request, Requests, Session},
-    state::EngineState,
     wire::{self, Codec, Message},
 };
 
@@ -58,6 +57,7 @@ pub enum Change {
 
 /// An action for the runtime of a [`Service`] to perform. `T` is the tag of a request.
 #[must_use]
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each batch")]
 pub enum Output<M: Application, T> {
     /// Send a packet to a member's [address](Service::address). It may be lost, duplicated or reordered.
     Send {
@@ -113,7 +113,7 @@ pub struct Service<M: Application, T> {
     pub(crate) groups: BTreeMap<GroupId, Group>,
     pub(crate) wakeups: BTreeSet<(Instant, GroupId)>,
     /// The attachments of stored groups that are not started yet.
-    attachments: BTreeMap<GroupId, Result<EngineState, String>>,
+    attachments: BTreeMap<GroupId, attachment::Stored>,
     pub(crate) gossip_due: Instant,
     inbox: VecDeque<(ReplicaId, Message, Bytes)>,
     /// The requests that add or remove each group.
@@ -225,8 +225,12 @@ impl<M: Application, T> Service<M, T> {
     pub fn add_group(&mut self, group: GroupId, start: Start, machine: M, tag: T) {
         // A state machine that has stored commands must not get a new log.
         let start = if machine.durable_index() > Some(Index::ZERO) { Start::Resume } else { start };
-        let attachment =
-            self.attachments.remove(&group).filter(|_| machine.durable_index().is_some()).transpose();
+        let attachment = self
+            .attachments
+            .get(&group)
+            .filter(|_| machine.durable_index().is_some())
+            .map(attachment::decode)
+            .transpose();
         match attachment.and_then(|attachment| Deduplicated::open(machine, attachment)) {
             Ok(machine) => {
                 let config = GroupConfig::new(group, self.settings.id, start, machine);
@@ -470,7 +474,7 @@ impl<M: Application, T> Service<M, T> {
                 Message::Status(group, status) => self.on_status(from, group, status),
                 Message::Admit(group, incarnation) => self.on_admit(from, group, incarnation),
                 Message::Verdict(group, incarnation, verdict) => {
-                    self.on_verdict(from, group, incarnation, verdict)
+                    self.on_verdict(from, group, incarnation, verdict);
                 }
                 Message::Removed(group, index) => self.on_removed(group, index),
                 Message::ClientAddress(address) => _ = self.gateway.addresses.insert(from, address),
@@ -510,6 +514,7 @@ impl<M: Application, T> Service<M, T> {
             }
             Event::GroupAdded(group) => {
                 self.groups.insert(*group, Group::default());
+                self.attachments.remove(group);
                 self.begin_admission(*group);
                 self.visit(*group, None);
                 self.gossip_due = self.clock;

@@ -39,7 +39,20 @@ pub(crate) enum Call<'a> {
     },
     Read(ReadConsistency, &'a [u8]),
     /// The reply lists pairs of an index and an event. The member waits a while for the first.
-    EventsAfter(Index),
+    EventsAfter(Cursor),
+}
+
+/// A subscriber's position.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Cursor {
+    pub(crate) index: Index,
+    /// The [`fingerprint`] of the last event at that index, if the subscriber has seen it. A group that was founded anew has other events.
+    pub(crate) fingerprint: Option<u64>,
+}
+
+/// A hash of an event that ignores the order of its bytes, which may differ between replicas if it has a hash map.
+pub(crate) fn fingerprint(event: &[u8]) -> u64 {
+    event.iter().map(|byte| xxhash_rust::xxh3::xxh3_64(&[*byte])).fold(0, u64::wrapping_add)
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use alloc::{
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{Instant, RoleKind, Term};
-use kotoba_host::{GroupId, Index, ReadMode, ReplicaId, Response};
+use kotoba_host::{GroupId, Index, Position, ReadMode, ReplicaId, Response};
 
 use crate::{
     Change, Export, Output, ReadConsistency, Service, ServiceError,
@@ -107,6 +107,12 @@ impl<Q, T> Default for Requests<Q, T> {
     }
 }
 
+/// A member that has lost its disk counts its starts anew, but gets another floor. So even without a random seed, its requests and its
+/// session are not taken for its predecessor's.
+fn salted(incarnation: u64, floor: Option<Position>) -> u64 {
+    incarnation ^ floor.filter(|_| !mutant!(EmptiedMemberReusesSession)).map_or(0, |floor| floor.index.0)
+}
+
 impl<M: Application, T> Service<M, T> {
     /// Queues an encoded command, unless it is invalid.
     pub(crate) fn submit_command(
@@ -185,7 +191,8 @@ impl<M: Application, T> Service<M, T> {
     fn advance_request(&mut self, serial: u64) {
         let (own, config, now) = (self.settings.id, &self.settings.host, self.clock);
         let Some(pending) = self.requests.pending.get_mut(&serial) else { return };
-        let (group, call) = (pending.group, CallId { incarnation: self.incarnation, serial });
+        let (group, floor) = (pending.group, self.admissions.floor(pending.group));
+        let call = CallId { incarnation: salted(self.incarnation, floor), serial };
         let request_tag = RequestTag { requester: own, call, group };
         let timeout = match pending.request {
             Request::Change(Change::AddVoter(..), _) => config.catch_up_timeout,
@@ -196,8 +203,7 @@ impl<M: Application, T> Service<M, T> {
         let role = role.filter(|it| it.role != RoleKind::Faulted && !self.is_shut_down && !is_removed);
         let target = role.and_then(|role| Some((role.leader?, role.term)));
         let is_starting = matches!(self.lifecycle.get(&group), Some((GroupRequest::Add, _)));
-        let is_deposed = matches!(pending.request, Request::Propose(Session::Leader(term), _) if target != Some((own, term)))
-            && !mutant!(LeaderOnlyCommandForwarded);
+        let is_deposed = matches!(pending.request, Request::Propose(Session::Leader(term), _) if target != Some((own, term)));
         if is_removed && matches!(pending.request, Request::Change(Change::Remove(id), _) if id == own) {
             return self.on_attempt_result(call, AttemptResult::Done(Index::ZERO), &[]);
         }
@@ -214,7 +220,7 @@ impl<M: Application, T> Service<M, T> {
             };
             return self.fail(serial, error);
         }
-        let Some(floor) = self.admissions.floor(group).filter(|_| role.is_some()) else { return };
+        let Some(floor) = floor.filter(|_| role.is_some()) else { return };
         let at_least = match pending.request {
             Request::Read(_, ReadConsistency::AtLeast(index)) => Some(index.max(floor.index)),
             Request::Read(_, ReadConsistency::Stale) => Some(floor.index),
@@ -250,10 +256,8 @@ impl<M: Application, T> Service<M, T> {
                 (Operation::Propose, id.with_command(command))
             }
             Request::Propose(Session::Member | Session::Leader(_), command) => {
-                // A member that has lost its disk counts its starts anew, but gets another floor.
-                let salt = if mutant!(EmptiedMemberReusesSession) { 0 } else { floor.index.0 };
                 let mut key = Vec::with_capacity(MEMBER_KEY_BYTES_MAX);
-                append(&mut key, &(MEMBER, own, self.incarnation ^ salt));
+                append(&mut key, &(MEMBER, own, call.incarnation));
                 let oldest = self.requests.unacked.range((group, 0)..(group, serial)).next();
                 let acked_below =
                     oldest.filter(|_| !mutant!(PendingCommandsAcked)).map_or(serial, |(_, oldest)| *oldest);
@@ -274,15 +278,18 @@ impl<M: Application, T> Service<M, T> {
     }
 
     pub(crate) fn on_attempt_result(&mut self, call: CallId, outcome: AttemptResult, body: &[u8]) {
-        let is_own = call.incarnation == self.incarnation || mutant!(StaleIncarnationReplyAccepted);
-        let Some(pending) = self.requests.pending.get_mut(&call.serial).filter(|_| is_own) else { return };
+        let Some(pending) = self.requests.pending.get_mut(&call.serial) else { return };
+        let is_own = call.incarnation == salted(self.incarnation, self.admissions.floor(pending.group));
+        if !is_own && !mutant!(StaleIncarnationReplyAccepted) {
+            return;
+        }
         match outcome {
             AttemptResult::Done(index) => match self.take_request(call.serial) {
                 Some(Pending { request: Request::Change(..), caller: Caller::Local(tag), .. }) => {
                     self.outputs.push_back(Output::Done { tag, result: Ok(()) });
                 }
                 Some(Pending { group, caller: Caller::Client(tag), .. }) => {
-                    self.respond_to_client(group, tag, Ok((index, body)))
+                    self.respond_to_client(group, tag, Ok((index, body)));
                 }
                 Some(Pending { caller: Caller::Local(tag), .. }) => {
                     let result =
@@ -290,7 +297,7 @@ impl<M: Application, T> Service<M, T> {
                     self.outputs.push_back(Output::Reply { tag, result });
                 }
                 Some(Pending { group, caller, .. }) => {
-                    self.report_error(group, caller, ServiceError::Unavailable)
+                    self.report_error(group, caller, ServiceError::Unavailable);
                 }
                 None => {}
             },
@@ -316,7 +323,7 @@ impl<M: Application, T> Service<M, T> {
         let Some(Pending { group, caller, .. }) = self.take_request(serial) else { return };
         match (self.groups.get(&group).and_then(|group| group.suspension()), answer, caller) {
             (Some(error), _, caller) | (None, AnswerKind::Query(Err(error)), caller) => {
-                self.report_error(group, caller, error)
+                self.report_error(group, caller, error);
             }
             (None, AnswerKind::Query(Ok(value)), Caller::Local(tag)) => {
                 self.outputs.push_back(Output::Reply { tag, result: Ok(Response { index, value }) });
@@ -326,7 +333,7 @@ impl<M: Application, T> Service<M, T> {
                 Err(reason) => self.respond_to_client(group, tag, Err(ServiceError::Refused(reason))),
             },
             (None, AnswerKind::Export(view), Caller::Export(tag)) => {
-                self.exports.push_back((tag, Ok(Export { index, view: *view })))
+                self.exports.push_back((tag, Ok(Export { index, view: *view })));
             }
             (None, ..) => unreachable!("a question gets its own kind of answer"),
         }

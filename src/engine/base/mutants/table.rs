@@ -1442,4 +1442,40 @@ mutants! {
     M475 AuditIgnoresLostSegment Node Liveness
         "an audit of the archive ignores a lost segment",
         "a store that loses an object";
+    M476 EmptiedMemberVotes Host Safety
+        "a service's member with an empty directory votes at once under its old id",
+        "a lost disk, a leader that is cut off, and a third member that lags";
+    M477 EmptiedMemberReusesSession Host Safety
+        "a readmitted member continues its predecessor's session",
+        "a lost disk, and the same seed at both starts";
+    M478 ClockSpansLeaders Host Safety
+        "the log's clock subtracts the readings of two leaders",
+        "a timer, and a new leader whose clock is ahead";
+    M479 TimerIgnoresDrift Host Safety
+        "a timer has no margin for the drift of clocks",
+        "a leader whose clock is fast, and a quick network";
+    M480 ServiceSnapshotOmitsTimers Host Safety
+        "a service's snapshot lacks its timers",
+        "a timer that is set across a snapshot";
+    M481 MissingVersionApplied Host Safety
+        "a member applies the entries of a version that it lacks",
+        "a downgrade after the version has risen";
+    M482 NewerCommandApplied Host Safety
+        "a command is applied before the group has its version",
+        "a new client during a rolling upgrade";
+    M483 SessionsNotAwaited Host Safety
+        "the log is compacted up to a machine's durable index before its sessions are stored",
+        "a machine with its own storage, a restart, and a retry";
+    M484 SessionsAheadOfMachine Host Durability
+        "sessions are stored before the machine has made their commands durable",
+        "a machine that flushes lazily, a compaction, and a crash";
+    M485 SubscriptionSkipsLostEvents Host Safety
+        "a subscription continues behind events that are no longer kept",
+        "a subscriber that fails over to a restarted member";
+    M486 ClientTimeoutReportedRefused Host Safety
+        "a client reports a command without a response as having no effect",
+        "a lost response, and an outage that outlasts the client's timeout";
+    M487 ClientAcksOpenCommands Host Liveness
+        "a client acknowledges its own open commands",
+        "concurrent commands that arrive out of order";
 }

@@ -7,7 +7,14 @@ mod router;
 mod subscription;
 mod window;
 
-use core::{fmt, marker::PhantomData, pin::Pin, time::Duration};
+use core::{
+    fmt,
+    future::poll_fn,
+    marker::PhantomData,
+    pin::{Pin, pin},
+    task::Poll,
+    time::Duration,
+};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -17,7 +24,7 @@ use serde::Serialize;
 pub use self::subscription::Subscription;
 use self::{
     router::{Attempts, Router, Step},
-    window::Window,
+    window::{Slot, Window},
 };
 use crate::{
     ReadConsistency, ServiceError,
@@ -125,7 +132,7 @@ impl<M: Application> Client<M> {
         if lock(&self.shared.router).cluster().is_none() {
             self.shared.request(Call::Discover, deadline).await?;
         }
-        let slot = window::acquire(&self.shared.window).await;
+        let slot = self.shared.acquire_slot(deadline).await?;
         let (client, sequence, acked_below) = (&self.shared.name, slot.sequence, slot.acked_below);
         let call = Call::Propose { client, sequence, acked_below, command: &command };
         let Response { index, value } = self.shared.request(call, deadline).await?;
@@ -173,6 +180,19 @@ impl<M: Application> Client<M> {
 }
 
 impl Shared {
+    async fn acquire_slot(&self, deadline: Duration) -> Result<Slot<'_>, ServiceError> {
+        let (mut slot, mut timeout) = (pin!(window::acquire(&self.window)), None);
+        poll_fn(|cx| match slot.as_mut().poll(cx) {
+            Poll::Ready(slot) => Poll::Ready(Ok(slot)),
+            Poll::Pending => {
+                let timeout = timeout
+                    .get_or_insert_with(|| self.network.sleep(deadline.saturating_sub(self.network.now())));
+                timeout.as_mut().poll(cx).map(|()| Err(ServiceError::Busy))
+            }
+        })
+        .await
+    }
+
     /// Sends a request to one member after another, until it has a final result.
     async fn request(&self, call: Call<'_>, deadline: Duration) -> Result<Response<Bytes>, ServiceError> {
         let request =
@@ -194,7 +214,7 @@ impl Shared {
                 .as_ref()
                 .map_err(Clone::clone)
                 .and_then(|bytes| postcard::from_bytes::<Reply<'_>>(bytes).map_err(malformed));
-            if let Ok(Reply { topology: Some(topology), result: Ok(_) }) = &reply {
+            if let Ok(Reply { topology: Some(topology), .. }) = &reply {
                 lock(&self.window).resize(topology.session_window);
             }
             if let (Some(result), Ok(bytes)) =

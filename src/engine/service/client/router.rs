@@ -122,6 +122,10 @@ impl Router {
                 }
                 match result {
                     Err(error) if !is_final => error,
+                    // Members may have different limits, so an earlier attempt may have passed.
+                    Err(ServiceError::Refused(_)) if attempts.error == ServiceError::Unknown => {
+                        return Some(Err(ServiceError::Unknown));
+                    }
                     result => return Some(result),
                 }
             }

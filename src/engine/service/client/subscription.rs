@@ -7,25 +7,30 @@ use bytes::Bytes;
 use kotoba_host::{Index, Response};
 
 use super::Client;
-use crate::{ServiceError, application::Application, protocol::Call, serialized::decode};
+use crate::{
+    ServiceError,
+    application::Application,
+    protocol::{Call, Cursor, fingerprint},
+    serialized::decode,
+};
 
 /// A group's events in order, each once and without gaps, across failovers.
 pub struct Subscription<M> {
     client: Client<M>,
     /// The last entry whose events were fetched.
-    after: Index,
+    after: Cursor,
     fetched: VecDeque<(Index, Bytes)>,
 }
 
 impl<M: Application> Subscription<M> {
-    pub(super) fn new(client: Client<M>, after: Index) -> Self {
-        Self { client, after, fetched: VecDeque::new() }
+    pub(super) fn new(client: Client<M>, index: Index) -> Self {
+        Self { client, after: Cursor { index, fingerprint: None }, fetched: VecDeque::new() }
     }
 
     /// Waits for the next event, which comes with the index of its entry. Dropping the future loses nothing.
     ///
     /// # Errors
-    /// `Compacted` if no member that responds still has the event: read the state, and subscribe from that read's index. `BadReply`
+    /// `Compacted` if no member that responds still has the event, or the group has another history: read the state, and subscribe from that read's index. `BadReply`
     /// for an event that this program cannot decode, which is then skipped. After any other error, call it again.
     pub async fn next(&mut self) -> Result<Response<M::Event>, ServiceError> {
         loop {
@@ -40,7 +45,10 @@ impl<M: Application> Subscription<M> {
                 .value;
             let events: Vec<(Index, &[u8])> = postcard::from_bytes(&page)
                 .map_err(|_| ServiceError::Refused("the events are malformed".into()))?;
-            self.after = events.last().map_or(self.after, |(index, _)| *index);
+            self.after = events.last().map_or(self.after, |&(index, event)| Cursor {
+                index,
+                fingerprint: Some(fingerprint(event)),
+            });
             self.fetched.extend(events.into_iter().map(|(index, event)| (index, page.slice_ref(event))));
         }
     }

@@ -3,8 +3,8 @@
 //! A restart replays the log from the attachment's index, and skips the commands that the machine has stored. So a view of the sessions is
 //! written only once the machine has made all its commands durable, and the log is compacted only up to a written one.
 
-use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
-use core::{mem, time::Duration};
+use alloc::{collections::BTreeMap, format, string::String, sync::Arc, vec::Vec};
+use core::{fmt, mem, time::Duration};
 
 use kotoba_consensus::raft::Instant;
 use kotoba_host::{GroupId, Index, engine::Attachment};
@@ -83,31 +83,25 @@ impl Saver {
     }
 }
 
+/// An attachment as it was read at the start: its index, that of its last command, and its records.
+pub(crate) type Stored = Result<(Index, Index, Vec<Vec<u8>>), DiskError>;
+
 /// The stored groups' attachments. An error concerns only its group.
-pub(crate) fn read_all(
-    disk: &dyn ReadDisk,
-    groups: &[GroupId],
-) -> BTreeMap<GroupId, Result<EngineState, String>> {
-    let read = |group| -> Result<_, DiskError> {
-        let Some((applied, last_command, records)) =
-            files::read::<(_, _, Vec<_>)>(disk, &Attachment::file_name(group))?
-        else {
-            return Ok(None);
-        };
-        let mut records = records.into_iter();
-        let next = || records.next().ok_or_else(|| "a record is missing".into());
-        let mut state = EngineState::from_records(applied, next).map_err(DiskError::Failed)?;
-        state.header.last_command = last_command;
-        Ok(Some(state))
-    };
-    let describe = |group, error| {
-        alloc::format!(
-            "cannot read {}: {error}; next: empty the member's directory and storage",
-            Attachment::file_name(group)
-        )
-    };
+pub(crate) fn read_all(disk: &dyn ReadDisk, groups: &[GroupId]) -> BTreeMap<GroupId, Stored> {
     groups
         .iter()
-        .filter_map(|&group| Some((group, read(group).transpose()?.map_err(|error| describe(group, error)))))
+        .filter_map(|&group| Some((group, files::read(disk, &Attachment::file_name(group)).transpose()?)))
         .collect()
+}
+
+pub(crate) fn decode(stored: &Stored) -> Result<EngineState, String> {
+    let failed = |error: &dyn fmt::Display| {
+        format!("its sessions cannot be read: {error}; next: empty its directory and storage")
+    };
+    let (applied, last_command, records) = stored.as_ref().map_err(|error| failed(error))?;
+    let mut records = records.iter().cloned();
+    let next = || records.next().ok_or_else(|| "a record is missing".into());
+    let mut state = EngineState::from_records(*applied, next).map_err(|error| failed(&error))?;
+    state.header.last_command = *last_command;
+    Ok(state)
 }

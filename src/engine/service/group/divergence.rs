@@ -4,15 +4,21 @@
 use alloc::vec::Vec;
 use core::mem;
 
-use kotoba_host::{Event, GroupId, Index, ReplicaId};
+use kotoba_host::{Event, GroupId, ReplicaId};
 
-use crate::{Service, application::Application};
+use super::Group;
+use crate::{
+    Service,
+    application::Application,
+    state::checksum::{Basis, CheckResult},
+};
 
 /// A difference without a majority is reported after this many gossip rounds, so that a late status can still decide it.
 const UNDECIDED_ROUNDS: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Divergence {
+    /// Stays set until the state is replaced or the majority splits, even if the checksums start again.
     pub(super) is_outlier: bool,
     /// The outliers that were reported last. Empty if there was no majority, and `None` while all agree.
     reported: Option<Vec<ReplicaId>>,
@@ -46,16 +52,40 @@ fn compare(hashes: &[(ReplicaId, u64)], voters: &[ReplicaId]) -> Option<Comparis
     }
 }
 
+impl Group {
+    /// The members' results of one check.
+    fn results(&self, own: (ReplicaId, CheckResult)) -> impl Iterator<Item = (ReplicaId, CheckResult)> {
+        let others = self.reports.iter().filter_map(move |(member, report)| {
+            Some((*member, *report.status.checks.iter().find(|result| result.index == own.1.index)?))
+        });
+        others.chain([own])
+    }
+}
+
 impl<M: Application, T> Service<M, T> {
+    /// What a leader puts into its next check.
+    pub(super) fn checksum_basis(&self, id: GroupId) -> Option<Basis> {
+        let (group, own) = (self.groups.get(&id)?, self.host.replica(id)?);
+        let (voters, last) = (&own.configuration().voters, group.header.checksum.last);
+        let results = group.results((own.id(), last)).filter(|(member, _)| voters.contains(member));
+        let totals = Vec::from_iter(results.map(|(_, result)| result.total));
+        let count = |total| totals.iter().filter(|other| **other == total).count();
+        Some(match totals.iter().flatten().find(|total| 2 * count(Some(**total)) > voters.len()) {
+            Some(&total) => Basis::Agreed(last.index, total),
+            None if 2 * count(None) >= voters.len() => Basis::Reset,
+            None => Basis::Own,
+        })
+    }
+
     pub(super) fn compare_checksums(&mut self, id: GroupId, is_round: bool) {
         let (Some(group), Some(own)) = (self.groups.get_mut(&id), self.host.replica(id)) else { return };
-        let at = |&(index, hash): &(Index, u64)| {
-            let others = group.reports.iter().filter_map(|(member, report)| {
-                Some((*member, report.status.checks.iter().find(|(checked, _)| *checked == index)?.1))
-            });
-            let mut hashes = Vec::from_iter(others.chain([(own.id(), hash)]));
+        let at = |result: &CheckResult| {
+            let known = group
+                .results((own.id(), *result))
+                .filter_map(|(member, result)| Some((member, result.hash()?)));
+            let mut hashes = Vec::from_iter(known);
             hashes.sort_unstable();
-            Some((index, hashes.len(), compare(&hashes, &own.configuration().voters)?))
+            Some((result.index, hashes.len(), compare(&hashes, &own.configuration().voters)?))
         };
         // The newest check that the most members have reported.
         let Some((index, _, comparison)) =
@@ -77,8 +107,11 @@ impl<M: Application, T> Service<M, T> {
             }
             Comparison::Undecided => return,
         };
-        let is_outlier = outliers.as_ref().is_some_and(|outliers| outliers.contains(&own.id()));
-        divergence.is_outlier = is_outlier && !mutant!(DivergedReplicaServes);
+        divergence.is_outlier = match &outliers {
+            Some(outliers) if outliers.is_empty() => false,
+            outliers => divergence.is_outlier || outliers.iter().flatten().any(|member| *member == own.id()),
+        };
+        let is_outlier = divergence.is_outlier;
         if mem::replace(&mut divergence.reported, outliers.clone()) != outliers {
             group.quiet_rounds = 0;
             self.host.engine().withhold_snapshots(id, is_outlier);

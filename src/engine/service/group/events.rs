@@ -5,7 +5,10 @@ use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 use kotoba_host::Index;
 
-use crate::ServiceError;
+use crate::{
+    ServiceError,
+    protocol::{Cursor, fingerprint},
+};
 
 /// The memory that an event takes besides its bytes.
 const OVERHEAD_BYTES: usize = 64;
@@ -37,13 +40,20 @@ impl EventLog {
         self.events.extend(events);
     }
 
-    /// The next events after `index`, always with all those of an entry.
-    pub(crate) fn page(&self, index: Index) -> Result<Vec<(Index, &[u8])>, ServiceError> {
+    /// The next events after a cursor, always with all those of an entry.
+    pub(crate) fn page(&self, after: Cursor) -> Result<Vec<(Index, &[u8])>, ServiceError> {
+        let (index, next) = (after.index, self.events.partition_point(|(at, _)| *at <= after.index));
+        if after.fingerprint.is_some() && index > self.lost_to && next < self.events.len() {
+            let previous = self.events.range(..next).next_back().filter(|(at, _)| *at == index);
+            if previous.map(|(_, event)| fingerprint(event)) != after.fingerprint {
+                return Err(ServiceError::Compacted);
+            }
+        }
         if index < self.lost_to && !mutant!(SubscriptionSkipsLostEvents) {
             return Err(ServiceError::Compacted);
         }
         let (mut page, mut bytes): (Vec<(Index, &[u8])>, _) = (Vec::new(), 0);
-        for (at, event) in self.events.range(self.events.partition_point(|(at, _)| *at <= index)..) {
+        for (at, event) in self.events.range(next..) {
             if bytes >= PAGE_BYTES && page.last().is_some_and(|(last, _)| last != at) {
                 break;
             }

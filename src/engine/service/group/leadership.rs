@@ -1,6 +1,6 @@
 //! A leader's decisions that depend on the other members' statuses: who should lead, and which version to run.
 
-use kotoba_consensus::raft::Replica;
+use kotoba_consensus::raft::{Replica, Term};
 use kotoba_host::{GroupId, Index, ReplicaId};
 
 use super::status::Status;
@@ -12,7 +12,7 @@ impl<M: Application, T> Service<M, T> {
     pub(super) fn replacement(&self, id: GroupId) -> Option<ReplicaId> {
         let (group, stall) = (self.groups.get(&id)?, self.settings.host.timing.disk_stall);
         let overtaken = group.overtaken.filter(|(_, since)| self.clock.since(*since) >= stall);
-        let needed = match overtaken.filter(|_| !mutant!(StalledMachineKeepsLeading)) {
+        let needed = match overtaken {
             _ if group.suspension().is_some() => Index::ZERO,
             Some((index, _)) if index > self.host.replica(id)?.status().applied => index,
             Some(_) | None => return None,
@@ -73,9 +73,7 @@ impl<M: Application, T> Service<M, T> {
                     (lowest, highest) =
                         (lowest.max(report.status.versions.0), highest.min(report.status.versions.1));
                 }
-                None if mutant!(UpgradeIgnoresSilentMember) => {}
-                // No member of an application's group runs release 0.2.1, so its first version need not wait for all.
-                None => return (current == 0 && M::PLAIN.is_none()).then_some(*M::VERSIONS.start()),
+                None => return group.is_new::<M>().then_some(*M::VERSIONS.start()),
             }
         }
         (highest > current && highest >= lowest).then_some(highest)
@@ -83,7 +81,7 @@ impl<M: Application, T> Service<M, T> {
 }
 
 /// Whether a leader has applied all entries of earlier terms, and so knows the group's version.
-fn has_applied_its_term(leader: &Replica, last_applied: kotoba_consensus::raft::Term) -> bool {
+fn has_applied_its_term(leader: &Replica, last_applied: Term) -> bool {
     let status = leader.status();
     last_applied == status.role.term || leader.has_committed_in_term() && status.applied == status.commit
 }

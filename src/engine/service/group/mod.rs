@@ -25,6 +25,7 @@ use crate::{
     executor::HostTag,
     state::{
         Header,
+        checksum::CheckResult,
         entry::{Control, Stamp},
         time::millis,
     },
@@ -43,7 +44,7 @@ pub(crate) struct Group {
     header: Header,
     next_deadline: Option<u64>,
     missing_version: Option<u32>,
-    checks: VecDeque<(Index, u64)>,
+    checks: VecDeque<CheckResult>,
     pub(crate) events: EventLog,
     pub(crate) saver: Saver,
     /// The other members' latest statuses.
@@ -75,9 +76,16 @@ impl Group {
         self.removed_at.is_some()
     }
 
-    /// Whether a leader may propose commands. An application waits until the group has a version that it can run.
+    /// Whether a leader may propose commands. An application's new group first needs a version that it can run.
     pub(crate) fn accepts_commands<M: Application>(&self) -> bool {
-        self.suspension().is_none() && (M::PLAIN.is_some() || self.header.version >= *M::VERSIONS.start())
+        self.suspension().is_none()
+            && !self.is_new::<M>()
+            && self.header.version.max(1) >= *M::VERSIONS.start()
+    }
+
+    /// Whether this is an application's group without a version or a command, which no member of release 0.2.1 has run.
+    fn is_new<M: Application>(&self) -> bool {
+        M::PLAIN.is_none() && self.header.version == 0 && self.header.last_command == Index::ZERO
     }
 
     /// Copies the machine's news. Returns the events to report.
@@ -90,6 +98,7 @@ impl Group {
         let (news, header, mut events) = (mem::take(&mut machine.news), machine.state.header, Vec::new());
         if let Some(lost_to) = news.events_lost_to {
             (self.events, self.checks) = (EventLog::after(lost_to), VecDeque::new());
+            self.divergence = Divergence::default();
         } else if header.version > self.header.version.max(1) {
             events.push(Event::Upgraded(id, header.version));
         }
@@ -106,7 +115,7 @@ impl Group {
     /// When the leader of `term` must next advance the clock, on its own clock.
     fn tick_due(&self, term: Term) -> Option<Instant> {
         let clock = self.header.clock;
-        let remaining = self.next_deadline?.saturating_sub(clock.now_ms);
+        let remaining = self.next_deadline.filter(|_| self.header.version > 0)?.saturating_sub(clock.now_ms);
         let wait = remaining.min(TICK_MS_MIN.max(remaining / TICKS_PER_WAIT));
         let reading = if clock.term == term { clock.reading_ms.saturating_add(wait) } else { 0 };
         Some(Instant(reading.saturating_mul(1_000_000)))
@@ -123,6 +132,12 @@ impl<M: Application, T> Service<M, T> {
         };
         let events = group.observe(id, machine, self.settings.event_bytes);
         let attachment = group.saver.advance(machine, self.clock, self.settings.host.timing.election);
+        self.host.engine().withhold_snapshots(id, group.divergence.is_outlier);
+        // A member that joins later may lack the old version, and so could not replay the entries before the upgrade.
+        if events.iter().any(|event| matches!(event, Event::Upgraded(..))) {
+            self.host.compact(id);
+            self.has_host_work = true;
+        }
         if let Some(attachment) = attachment {
             self.host.engine().save_attachment(id, attachment);
             self.has_host_work = true;
@@ -176,7 +191,7 @@ impl<M: Application, T> Service<M, T> {
         } else if tick_due.is_some_and(|due| due <= self.clock) {
             Some(Control::Tick)
         } else if check_due.is_some_and(|due| due <= self.clock) {
-            Some(Control::Check(group.header.checksum.previous()))
+            Some(Control::Check(self.checksum_basis(id)?))
         } else {
             return tick_due.into_iter().chain(check_due).min();
         };

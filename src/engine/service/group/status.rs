@@ -7,7 +7,7 @@ use kotoba_consensus::raft::{Instant, Replica};
 use kotoba_host::{Event, GroupId, Index, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Service, application::Application, wire::Message};
+use crate::{Service, application::Application, state::checksum::CheckResult, wire::Message};
 
 /// A changed status is sent in this many gossip rounds, since packets may be lost. It counts as recent for as long.
 const ACTIVE_ROUNDS: u32 = 4;
@@ -26,7 +26,7 @@ pub(crate) struct Status {
     /// It has no status of the recipient yet.
     wants_reply: bool,
     /// Its latest checksums.
-    pub(super) checks: Vec<(Index, u64)>,
+    pub(super) checks: Vec<CheckResult>,
 }
 
 #[derive(Debug)]

@@ -247,7 +247,7 @@ impl GrpcNetwork {
         let call = unary(channel.map_err(CallError::NotSent)?.clone(), request);
         timeout(limit.saturating_sub(began.elapsed()), call)
             .await
-            .unwrap_or_else(|_| Err(late()))
+            .unwrap_or_else(|_| Err("it does not respond, or waits for a leader and a majority".into()))
             .map_err(CallError::Lost)
     }
 }

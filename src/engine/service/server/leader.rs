@@ -62,7 +62,7 @@ impl<M: Application<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> 
         let (session, command) = (Session::Leader(self.term), command.encode_command());
         self.server
             .call(|service, group, to| {
-                service.submit_command(group, session, command, Caller::Local(Responder::Reply(to)))
+                service.submit_command(group, session, command, Caller::Local(Responder::Reply(to)));
             })
             .await?
     }

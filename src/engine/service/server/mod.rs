@@ -128,10 +128,10 @@ impl<M: Application<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> 
     }
 
     /// Like [`start`](Self::start), for a founder of a new cluster whose initial state is an [`export`](Self::export). All founders need
-    /// the same one. A directory that has data is resumed instead.
+    /// the same one. A directory that has imported it before is resumed.
     ///
     /// # Errors
-    /// Those of `start`, or if the export is missing or damaged.
+    /// Those of `start`, or if the export is missing or damaged, or the directory has other data.
     pub async fn import(
         config: ServerConfig,
         export: impl Into<PathBuf>,
@@ -215,7 +215,7 @@ impl<M: Application<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> 
     ) -> Result<Response<M::Reply>, ServiceError> {
         let command = command.encode_command();
         self.call(|service, group, to| {
-            service.submit_command(group, Session::Member, command, Caller::Local(Responder::Reply(to)))
+            service.submit_command(group, Session::Member, command, Caller::Local(Responder::Reply(to)));
         })
         .await?
     }
@@ -261,7 +261,7 @@ impl<M: Application<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> 
         consistency: ReadConsistency,
     ) -> Result<Response<M::Reply>, ServiceError> {
         self.call(move |service, group, to| {
-            service.read_with(group, query, consistency, Responder::Reply(to))
+            service.read_with(group, query, consistency, Responder::Reply(to));
         })
         .await?
     }

@@ -139,7 +139,8 @@ pub(super) async fn check_certificates(
     let call = async {
         let channel =
             connect_as(&socket.local_addr()?.to_string(), host, Some(own), HANDSHAKE_TIMEOUT).await?;
-        stream(channel, mpsc::unbounded_channel().1).await
+        let (_, closed) = mpsc::unbounded_channel();
+        stream(channel, closed).await
     };
     let result = tokio::select! {
         biased;

@@ -8,20 +8,47 @@ use super::hash::combine;
 /// A hash is `None` while it is unknown: before the group's first upgrade, and after a restart that has lost replies.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Checksum {
-    /// The index of the last check.
-    checked: Index,
-    /// The hash of everything before that check, and the state's digest there.
-    total: Option<u64>,
-    digest: u64,
-    /// The hash of everything since.
+    pub(crate) last: CheckResult,
+    /// The hash of everything since the last check.
     recent: Option<u64>,
     /// Whether the application has run since.
     pub(crate) is_outdated: bool,
 }
 
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CheckResult {
+    /// Zero before the first check.
+    pub(crate) index: Index,
+    /// The hash of everything before it.
+    pub(crate) total: Option<u64>,
+    digest: u64,
+}
+
+/// How a check helps the replicas that have lost their total.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Basis {
+    /// Not yet. To copy one replica's total could outvote another that is right.
+    Own,
+    /// A majority had this total at that check.
+    Agreed(Index, u64),
+    /// Too many have lost it, so all start again.
+    Reset,
+}
+
+impl CheckResult {
+    /// What replicas compare.
+    pub(crate) fn hash(self) -> Option<u64> {
+        Some(combine(self.total?, self.digest))
+    }
+}
+
 impl Checksum {
     pub(crate) fn start(&mut self) {
-        *self = Self { total: Some(0), recent: Some(0), ..Self::default() };
+        *self = Self {
+            last: CheckResult { total: Some(0), ..CheckResult::default() },
+            recent: Some(0),
+            is_outdated: false,
+        };
     }
 
     pub(crate) fn add(&mut self, hash: u64) {
@@ -33,23 +60,14 @@ impl Checksum {
         (self.recent, self.is_outdated) = (None, true);
     }
 
-    /// What a leader puts into the next check.
-    pub(crate) fn previous(&self) -> Option<(Index, u64)> {
-        Some((self.checked, self.total?))
-    }
-
-    /// Applies a check. A replica that has lost its total adopts the leader's, and if the leader has lost it, all start again.
-    pub(crate) fn check(&mut self, index: Index, leaders: Option<(Index, u64)>, digest: u64) {
-        let before = match leaders {
-            Some((checked, total)) => self.total.or((checked == self.checked).then_some(total)),
-            None => Some(0),
+    pub(crate) fn check(&mut self, index: Index, basis: Basis, digest: u64) -> CheckResult {
+        let before = match basis {
+            Basis::Agreed(checked, total) if checked == self.last.index => self.last.total.or(Some(total)),
+            Basis::Own | Basis::Agreed(..) => self.last.total,
+            Basis::Reset => Some(0),
         };
         let total = before.zip(self.recent).map(|(before, recent)| combine(before, recent));
-        *self = Self { checked: index, total, digest, recent: Some(0), is_outdated: false };
-    }
-
-    /// The last check's index, and the hash to compare.
-    pub(crate) fn result(&self) -> Option<(Index, u64)> {
-        Some((self.checked, combine(self.total?, self.digest))).filter(|_| self.checked > Index::ZERO)
+        *self = Self { last: CheckResult { index, total, digest }, recent: Some(0), is_outdated: false };
+        self.last
     }
 }

@@ -3,9 +3,9 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use kotoba_host::Index;
 use serde::{Deserialize, Serialize};
 
+use super::checksum::Basis;
 use crate::serialized::append;
 
 /// The first byte of a client key: a name follows, or a member's id and incarnation.
@@ -37,8 +37,8 @@ pub(crate) enum Control {
     Upgrade(u32),
     /// Advances the clock, and fires the timers that are due.
     Tick,
-    /// Makes each replica note its checksum. Carries the leader's at the previous check, if it knows that.
-    Check(Option<(Index, u64)>),
+    /// Makes each replica note its checksum.
+    Check(Basis),
 }
 
 /// The header that a requester prepends to a command.

@@ -146,7 +146,7 @@ impl EngineState {
             match key.split_first() {
                 Some((&HEADER_ROW, [])) => match decode(value)? {
                     (applied, FirstRecord::V2 { header, .. }) => {
-                        (state.applied, state.header) = (applied, header)
+                        (state.applied, state.header) = (applied, header);
                     }
                     (_, FirstRecord::V1 { .. }) => {
                         return Err("the header's row has an unknown format".into());

@@ -3,7 +3,12 @@
 //! Expiry must be the same on all replicas, so it follows the [log's clock](super::time) and the limits that each entry carries.
 //! An expired session loses its replies and keeps its watermark. It is evicted only when the table is full.
 
-use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    sync::Arc,
+    vec::Vec,
+};
 
 use bytes::Bytes;
 use kotoba_consensus::{
@@ -24,6 +29,8 @@ use crate::{
 
 /// Sessions expired per entry: more than an entry can create, and few enough to cause no pause.
 const EXPIRIES_PER_ENTRY: usize = 2;
+/// A closed session is kept this long, because a member may still be forwarding one of its commands.
+const CLOSED_TIMEOUT_MS: u64 = 60_000;
 
 /// The cached result of a request's first execution.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -54,6 +61,8 @@ pub(crate) struct SessionTable {
     /// Client keys by the log index of their last use.
     active: BTreeMap<Index, Bytes>,
     expired: BTreeMap<Index, Bytes>,
+    /// The last uses of the active sessions that their clients have closed.
+    closed: BTreeSet<Index>,
     pub(super) changed: Changed<Bytes>,
 }
 
@@ -69,10 +78,14 @@ impl SessionTable {
         self.expire_idle(now_ms, limits.timeout_ms);
         let window = &mut self.touch(id.client, (index, now_ms), limits.sessions_max)?.window;
         window.close_below(id.acked_below, drop);
+        if window.watermark() == u64::MAX {
+            self.closed.insert(index);
+            return Err(ServiceError::Expired);
+        }
         let fingerprint = xxh3_64(command);
         match window.lookup(id.sequence) {
             Lookup::New => {
-                window.insert(id.sequence, Outcome { fingerprint, index, reply: Err(ServiceError::Expired) })
+                window.insert(id.sequence, Outcome { fingerprint, index, reply: Err(ServiceError::Expired) });
             }
             Lookup::Duplicate(first) if first.fingerprint == fingerprint => return Ok(Some(first.clone())),
             Lookup::Duplicate(_) => return Err(ServiceError::SequenceReused),
@@ -103,6 +116,10 @@ impl SessionTable {
         (index, now_ms): (Index, u64),
         sessions_max: u64,
     ) -> Result<&mut Session, ServiceError> {
+        self.sessions
+            .get(client)
+            .filter(|_| !self.closed.is_empty())
+            .inspect(|it| _ = self.closed.remove(&it.used));
         let known = self
             .sessions
             .get(client)
@@ -137,9 +154,23 @@ impl SessionTable {
         }
     }
 
-    /// Expires the session that the entry at `used` was the last to use, if there is one.
-    pub(crate) fn expire(&mut self, used: Index) {
-        let Some(key) = self.active.remove(&used) else { return };
+    /// Release 0.2.1 does not do this, so it must wait for the group's first upgrade.
+    pub(crate) fn expire_closed(&mut self, now_ms: u64) {
+        for _ in 0..EXPIRIES_PER_ENTRY {
+            let Some(&used) = self.closed.first() else { return };
+            if self.sessions[&self.active[&used]]
+                .used_ms
+                .is_some_and(|used_ms| now_ms - used_ms <= CLOSED_TIMEOUT_MS)
+            {
+                return;
+            }
+            self.expire(used);
+        }
+    }
+
+    fn expire(&mut self, used: Index) {
+        self.closed.remove(&used);
+        let key = self.active.remove(&used).expect("only an active session expires");
         let session = self.sessions.get_mut(&key).expect("an active key has a session");
         let Session { window, used_ms, .. } = Arc::make_mut(session);
         while window.pop_first().is_some() {}
@@ -163,6 +194,7 @@ impl SessionTable {
         let (key, mut window) = (Bytes::from(key), RequestWindow::new(watermark));
         outcomes.into_iter().for_each(|(sequence, outcome)| window.insert(sequence, outcome));
         if used_ms.is_some() { &mut self.active } else { &mut self.expired }.insert(used, key.clone());
+        self.closed.extend(used_ms.filter(|_| watermark == u64::MAX).map(|_| used));
         self.sessions.insert(key, Arc::new(Session { window, used, used_ms }));
         Ok(())
     }
@@ -201,5 +233,20 @@ mod tests {
             assert_eq!(admitted.map(|first| first.map(|it| it.index.0)), expected, "entry {index}");
         }
         assert_eq!(table.sessions.len(), 3);
+    }
+
+    #[test]
+    fn a_closed_session_makes_room_after_a_minute() {
+        let (mut table, limits) =
+            (SessionTable::default(), SessionLimits { timeout_ms: 600_000, sessions_max: 1 });
+        let mut admit = |index, now_ms, client: &[u8], acked_below| {
+            table.expire_closed(now_ms);
+            table
+                .admit((Index(index), now_ms), limits, RequestId { client, sequence: 1, acked_below }, b"")
+                .map(drop)
+        };
+        assert_eq!(admit(1, 0, b"a", u64::MAX), Err(ServiceError::Expired));
+        assert_eq!(admit(2, 60_000, b"b", 0), Err(ServiceError::TooManySessions));
+        assert_eq!(admit(3, 60_001, b"b", 0), Ok(()));
     }
 }

@@ -1,101 +1,15 @@
 //! Servers on real ports and files. The simulator's machine `services` tests the protocol under faults.
 
-use std::{fs, net::TcpListener, path::PathBuf, sync::Arc, time::Duration};
+use std::{fs, sync::Arc, time::Duration};
 
 use kotoba_db_cluster_service::*;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
-use tempfile::TempDir;
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
 use tokio::{sync::mpsc, time::sleep};
 
-/// A query of this sum panics.
-const UNREADABLE: usize = 13;
-
-/// Counts the bytes of its commands.
-struct Sum(usize);
-
-impl StateMachine for Sum {
-    type Query = ();
-    type Reply = usize;
-    type Snapshot = Serialized<usize>;
-
-    fn apply(&mut self, _: Position, command: &Bytes) -> usize {
-        assert_ne!(command, "panic");
-        if command == "await" {
-            tokio::runtime::Handle::current()
-                .block_on(async { tokio::spawn(sleep(Duration::from_millis(50))).await })
-                .unwrap();
-        }
-        self.0 += command.len();
-        self.0
-    }
-
-    fn query(&self, (): &()) -> usize {
-        assert_ne!(self.0, UNREADABLE);
-        self.0
-    }
-
-    fn snapshot(&self) -> Serialized<usize> {
-        Serialized(self.0)
-    }
-
-    fn restore(&mut self, snapshot: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
-        deserialize(snapshot).map(|sum| self.0 = sum)
-    }
-}
-
-struct TestCluster {
-    directory: TempDir,
-    addresses: Vec<String>,
-    founders: u64,
-}
-
-impl TestCluster {
-    /// Each test has its own ports from `base` on, below the ephemeral range.
-    fn new(base: u16, founders: u64) -> Self {
-        let free =
-            (base..).map(|port| format!("127.0.0.1:{port}")).filter(|it| TcpListener::bind(it).is_ok());
-        Self { directory: TempDir::new().unwrap(), addresses: free.take(8).collect(), founders }
-    }
-
-    fn config(&self, id: u64) -> ServerConfig {
-        let members =
-            (1..=self.founders).chain([id]).map(|id| (ReplicaId(id), self.addresses[id as usize].clone()));
-        let mut settings = Settings::new("test", ReplicaId(id), members);
-        (settings.host.segment_bytes, settings.host.request_timeout) = (1 << 20, Duration::from_secs(60));
-        let mut config = ServerConfig::new(settings, self.directory.path().join(id.to_string()));
-        config.on_event = Arc::new(|_| {});
-        config
-    }
-
-    async fn start_founders(&self, security: &Security) -> Vec<Server<Sum>> {
-        let mut servers = Vec::new();
-        for mut config in (1..=self.founders).map(|id| self.config(id)) {
-            config.security = security.clone();
-            servers.push(Server::start(config.clone(), config.settings.bootstrap(), Sum(0)).await.unwrap());
-        }
-        servers
-    }
-
-    /// Writes a CA, a certificate and its key, with a byte order mark and CRLF as on Windows.
-    fn certificates(&self, name: &str, edit: fn(&mut CertificateParams)) -> [PathBuf; 3] {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let (ca, key) = (
-            CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(),
-            KeyPair::generate().unwrap(),
-        );
-        let mut params = CertificateParams::new(["127.0.0.1".into()]).unwrap();
-        edit(&mut params);
-        let certificate = params.signed_by(&key, &ca).unwrap();
-        [("ca", ca.pem()), ("crt", certificate.pem()), ("key", key.serialize_pem())].map(
-            |(extension, text)| {
-                let path = self.directory.path().join(name).with_extension(extension);
-                fs::write(&path, format!("\u{feff}{}", text.replace('\n', " \r\n"))).unwrap();
-                path
-            },
-        )
-    }
-}
+use crate::{
+    machines::{Sum, UNREADABLE},
+    ports::TestCluster,
+};
 
 #[tokio::test]
 async fn a_new_directory_is_closed_to_other_accounts() {
@@ -154,6 +68,7 @@ async fn a_removal_waits_an_election_timeout_for_the_voters_that_would_remain() 
     let start = async |id| {
         let mut config = cluster.config(id);
         config.settings.host.timing.election = Duration::from_secs(4);
+        config.settings.danger_found_with_majority = true;
         Server::start(config.clone(), config.settings.bootstrap(), Sum(0)).await.unwrap()
     };
     let (first, _second) = (start(1).await, start(2).await);
