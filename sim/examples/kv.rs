@@ -1,4 +1,4 @@
-//! The state machine of the examples `kv_threads` and `kv_tokio`, unchanged, under every fault:
+//! The state machine of the example `kv_threads`, unchanged, under every fault:
 //! `cargo run --release -p kotoba-sim --example kv -- run`.
 
 #[path = "../../examples/kv/store.rs"]

@@ -42,44 +42,73 @@
 //! Three checks have no module: `invariant` is the state machine's own invariant, `bounds` detects livelocks, and `assertion` covers the
 //! engine's assertions.
 
+#[cfg(feature = "database")]
 pub mod answers;
+#[cfg(feature = "database")]
 pub mod commit_durability;
+#[cfg(feature = "database")]
 pub mod convergence;
+#[cfg(feature = "database")]
 pub mod current_term_commit;
+#[cfg(feature = "database")]
 pub(crate) mod durability;
+#[cfg(feature = "database")]
 pub mod election_safety;
+#[cfg(feature = "database")]
 pub mod exactly_once;
+#[cfg(feature = "database")]
 pub mod hearing;
+#[cfg(feature = "database")]
 pub mod hibernation;
+#[cfg(feature = "database")]
 pub mod later_terms;
+#[cfg(feature = "database")]
 pub mod leader_completeness;
+#[cfg(feature = "database")]
 pub mod lease;
+#[cfg(feature = "database")]
 pub mod linearizability;
+#[cfg(feature = "database")]
 pub mod liveness;
+#[cfg(feature = "database")]
 pub(crate) mod log_forks;
+#[cfg(feature = "database")]
 pub mod log_matching;
+#[cfg(feature = "database")]
 pub mod lost_acknowledgements;
+#[cfg(feature = "database")]
 pub mod member_changes;
+#[cfg(feature = "database")]
 pub mod members_in_force;
+#[cfg(feature = "database")]
 pub mod monotonicity;
+#[cfg(feature = "database")]
 pub mod pre_vote;
+#[cfg(feature = "database")]
 pub mod promise;
+#[cfg(feature = "database")]
 pub mod quorum_intersection;
+#[cfg(feature = "database")]
 pub mod read_index;
+#[cfg(feature = "database")]
 pub mod real_time;
+#[cfg(feature = "database")]
 pub mod recovery;
+#[cfg(feature = "database")]
 pub mod replay;
+#[cfg(feature = "database")]
 pub mod resending;
+#[cfg(feature = "database")]
 pub mod retention;
+#[cfg(feature = "database")]
 pub mod sessions;
+#[cfg(feature = "database")]
 pub mod state_machine_safety;
+#[cfg(feature = "database")]
 pub mod stickiness;
+#[cfg(feature = "database")]
 pub mod transfer;
-/// [`pre_vote`] by its name in release 0.1.
-#[doc(hidden)]
-pub mod trial {
-    pub use super::pre_vote::{PreVote as Trial, asked, calls_upon, encouraged, heeds, told_of_end};
-}
+#[cfg(feature = "database")]
 pub mod vote_quorum;
 
 use std::fmt;
@@ -159,13 +188,6 @@ pub enum Check {
     Atomicity,
     /// One serial order explains what transactions saw.
     Serializability,
-}
-
-impl Check {
-    /// [`Check::PreVote`] by its name in release 0.1.
-    #[doc(hidden)]
-    #[expect(non_upper_case_globals, reason = "it stands in for a variant")]
-    pub const Trial: Self = Self::PreVote;
 }
 
 impl fmt::Display for Check {

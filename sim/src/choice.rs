@@ -21,8 +21,9 @@ use serde::{Deserialize, Serialize};
 
 use kotoba_base::InsertAll as _;
 
-#[cfg(not(madsim))]
+#[cfg(all(feature = "database", not(madsim)))]
 pub(crate) use self::seeded::Mutation;
+#[cfg(feature = "database")]
 pub(crate) use self::seeded::Mutations;
 pub use self::seeded::Seeded;
 use crate::{feedback, history::TrueTime};
@@ -246,6 +247,11 @@ impl Source for Box<dyn Source> {
     }
 }
 
+/// When a client first wakes.
+pub(crate) const fn first_wake(client: u32) -> TrueTime {
+    client as TrueTime * 1_000_000
+}
+
 /// Draws choices from a [`Source`]. A clone continues with the same choices.
 #[derive(Debug)]
 pub struct Chooser {
@@ -257,6 +263,8 @@ pub struct Chooser {
 
 /// The width of a time bucket for [`Pace::Moments`]. A change elsewhere that shifts events within a bucket leaves their choices unchanged.
 const MOMENT_NANOS: TrueTime = 10_000_000;
+/// When the first fault is due.
+pub const FIRST_FAULT: TrueTime = 1_000_000_000;
 /// Clients whose turns are counted.
 const CLIENTS_MAX: usize = 1_024;
 

@@ -1,10 +1,105 @@
 //! A structural diff of two values, based on their `Debug` output.
 
-use std::fmt::{Debug, Write as _};
+use std::{
+    fmt::{self, Debug, Write as _},
+    mem,
+    str::Chars,
+};
 
 /// The maximum bytes shown of a value, and the maximum differences shown.
 const SHOWN_MAX: usize = 1_000;
 const PLACES_MAX: usize = 12;
+
+/// A value's `Debug` text, which compares equal whatever the order within its maps and sets.
+#[derive(Clone, Debug)]
+pub(crate) struct Text(String);
+
+impl Text {
+    pub(crate) fn of(value: &dyn Debug) -> Self {
+        Self(format!("{value:?}"))
+    }
+
+    /// Like [`told`], with the names of this value and the other; `None` if they are equal.
+    pub(crate) fn difference(&self, (own_name, other_name): (&str, &str), other: &Self) -> Option<String> {
+        let [own, others] =
+            (self.0 != other.0).then(|| [self, other].map(|text| Tree::parse(&mut text.0.chars(), ' ')))?;
+        (own != others).then(|| told((own_name, &own), (other_name, &others)))
+    }
+}
+
+/// The items between two brackets. Each is text, with nested lists in it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Tree {
+    bracket: char,
+    items: Vec<Vec<Part>>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Text(String),
+    Nested(Tree),
+}
+
+impl Tree {
+    /// Reads up to the bracket that closes `bracket`.
+    fn parse(letters: &mut Chars<'_>, bracket: char) -> Self {
+        let (mut items, mut item, mut text) = (Vec::new(), Vec::new(), String::new());
+        loop {
+            let letter = letters.next();
+            match letter {
+                Some(quote @ ('"' | '\'')) => {
+                    let mut is_escaped = false;
+                    let is_inside = |letter: &char| {
+                        mem::replace(&mut is_escaped, false) || {
+                            is_escaped = *letter == '\\';
+                            *letter != quote
+                        }
+                    };
+                    text.extend([quote].into_iter().chain(letters.take_while(is_inside)).chain([quote]));
+                }
+                Some(inner @ ('{' | '[' | '(')) => {
+                    item.extend([
+                        Part::Text(mem::take(&mut text).trim_start().into()),
+                        Part::Nested(Self::parse(letters, inner)),
+                    ]);
+                }
+                None | Some(',' | '}' | ']' | ')') => {
+                    item.push(Part::Text(mem::take(&mut text).trim().into()));
+                    items.push(mem::take(&mut item));
+                    if letter != Some(',') {
+                        break;
+                    }
+                }
+                Some(other) => text.push(other),
+            }
+        }
+        if bracket == '{' {
+            items.sort_unstable();
+        }
+        Self { bracket, items }
+    }
+}
+
+impl Debug for Tree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let items =
+            self.items.iter().filter(|item| !matches!(&item[..], [Part::Text(text)] if text.is_empty()));
+        let mut items = items.map(|item| {
+            fmt::from_fn(move |f| {
+                item.iter().try_for_each(|part| match part {
+                    Part::Text(text) => f.write_str(text),
+                    Part::Nested(tree) => tree.fmt(f),
+                })
+            })
+        });
+        match self.bracket {
+            '{' => f.debug_set().entries(items).finish(),
+            '[' => f.debug_list().entries(items).finish(),
+            '(' => items.fold(&mut f.debug_tuple(""), |tuple, item| tuple.field(&item)).finish(),
+            _ => items.try_for_each(|item| item.fmt(f)),
+        }
+    }
+}
 
 /// Formats both values with their names, and the leaves that only one of them has.
 pub fn told(one: (&str, &dyn Debug), other: (&str, &dyn Debug)) -> String {
@@ -95,6 +190,16 @@ mod tests {
             "  only host 3 has: balances 1: 41",
         ];
         assert_eq!(text, expected.join("\n"));
+    }
+
+    #[test]
+    fn texts_are_equal_whatever_the_order_of_their_maps() {
+        let differ =
+            |one: &str, other: &str| Text(one.into()).difference(("one", "other"), &Text(other.into()));
+        assert_eq!(differ(r#"S { a: {1: "x}", 2: [',']} }"#, r#"S { a: {2: [','], 1: "x}"} }"#), None);
+        assert!(differ("[1, 2]", "[2, 1]").is_some());
+        let text = differ(r#"S { a: {1: "\""}, b: 2 }"#, r#"S { a: {1: "\""}, b: 3 }"#).unwrap();
+        assert!(text.ends_with("only one: b: 2\n  only other: b: 3"), "{text}");
     }
 
     #[test]

@@ -25,8 +25,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The maximum delay before followers are notified that their leader is gone.
 const HEARSAY_MAX: Duration = Duration::from_millis(100);
 
-/// When the first fault is due.
-pub const FIRST_FAULT: TrueTime = 1_000_000_000;
+pub use crate::choice::FIRST_FAULT;
 /// The usual maximum downtime of a killed process, followed by the occasional maximum.
 const DOWN_MAX: TrueTime = 3_000_000_000;
 const DOWN_LONG_MAX: TrueTime = 20_000_000_000;

@@ -1,7 +1,9 @@
 //! Client histories: the invocations and responses that clients observed, with their times.
 
+#[cfg(feature = "database")]
 mod json_lines;
 
+#[cfg(feature = "database")]
 pub use json_lines::ReadError;
 
 use std::time::Duration;

@@ -1,42 +1,19 @@
 //! Runs seeds and schedules, and collects their outcomes.
 
-use std::{
-    cell::{Cell, RefCell},
-    panic::{AssertUnwindSafe, catch_unwind},
-    time::Duration,
-};
+use std::time::Duration;
 
+pub use crate::outcome::{Outcome, Small, seconds, silence_panics};
+pub(crate) use crate::outcome::{Reading, caught, shrink_by};
 use crate::{
-    check::{Check, Violation},
+    check::Violation,
     choice::{Chooser, Recorded, Recorder, Schedule, Seeded, Source},
     history::TrueTime,
     machine::StateMachine,
     profile::Setup,
-    shrink::{self, Attempt, Effort, Waits},
-    situations::Situations,
+    shrink::{Attempt, Effort, Waits},
     trace::Trace,
     world::World,
 };
-
-thread_local! {
-    /// Where the last panic of this thread happened.
-    static PANICKED: RefCell<Option<String>> = const { RefCell::new(None) };
-    /// Whether this thread is in a run, whose outcome reports its panics.
-    static RUNNING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Installs a panic hook that reports panics inside runs as violations, since the engine's assertions are checks. Other panics are still
-/// printed.
-pub fn silence_panics() {
-    let before = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        if !RUNNING.get() {
-            return before(info);
-        }
-        let place = info.location().map(|place| format!("{}:{}", place.file(), place.line()));
-        PANICKED.with(|panicked| *panicked.borrow_mut() = place);
-    }));
-}
 
 /// CPU time of this thread so far.
 ///
@@ -48,29 +25,6 @@ pub fn cpu_time() -> Duration {
     let seconds = u64::try_from(time.tv_sec).expect("it is not negative");
     let nanos = u32::try_from(time.tv_nsec).expect("it is below a second");
     Duration::new(seconds, nanos)
-}
-
-/// The result of a run.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// The failed check, if any.
-    pub violation: Option<Violation>,
-    /// Hash of every event.
-    pub hash: u64,
-    /// The number of events.
-    pub events: u64,
-    /// Simulated time.
-    pub simulated: Duration,
-    /// The situations that occurred.
-    pub situations: Situations,
-}
-
-/// A finished run of a simulation that has no [`World`].
-pub(crate) struct Reading {
-    pub(crate) outcome: Outcome,
-    pub(crate) trace: Trace,
-    /// A line of JSON for each operation, if the trace is read.
-    pub(crate) history: Vec<u8>,
 }
 
 impl Outcome {
@@ -88,23 +42,6 @@ impl Outcome {
 /// Runs a world to its end. A panic of the engine is a violation like any other.
 pub fn run_world<M: StateMachine>(world: &mut World<M>) -> Outcome {
     run_world_until(world, TrueTime::MAX)
-}
-
-/// Runs `work`, and turns a panic into a violation.
-pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, Violation> {
-    RUNNING.set(true);
-    let caught = catch_unwind(AssertUnwindSafe(work));
-    RUNNING.set(false);
-    caught.map_err(|panic| {
-        let message = panic
-            .downcast_ref::<String>()
-            .cloned()
-            .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
-            .unwrap_or_else(|| "a panic without words".to_owned());
-        let place = PANICKED.with(|panicked| panicked.borrow_mut().take());
-        let message = place.map_or(message.clone(), |place| format!("{message} ({place})"));
-        Violation::new(Check::Assertion, message)
-    })
 }
 
 fn run_world_until<M: StateMachine>(world: &mut World<M>, until: TrueTime) -> Outcome {
@@ -157,19 +94,6 @@ pub fn attempt<M: StateMachine>(
     }
 }
 
-/// A shrunk failing run.
-#[derive(Clone, Debug)]
-pub struct Small {
-    /// Its violation.
-    pub violation: Violation,
-    /// The number of choices before shrinking.
-    pub before: usize,
-    /// The choices that are left.
-    pub schedule: Schedule,
-    /// The number of runs that shrinking took.
-    pub runs: u64,
-}
-
 /// Shrinks a run to the fewest choices that fail the same check. Returns `None` if the run does not fail.
 #[must_use]
 pub fn shrink<M: StateMachine>(
@@ -182,21 +106,6 @@ pub fn shrink<M: StateMachine>(
     shrink_by(Box::new(source), effort, &run, |schedule| run_schedule::<M>(schedule, setup))
 }
 
-/// Like [`shrink()`], for runs of any kind.
-pub(crate) fn shrink_by(
-    source: Box<dyn Source>,
-    effort: Effort,
-    run: shrink::Run<'_>,
-    again: impl FnOnce(&Schedule) -> Outcome,
-) -> Option<Small> {
-    let first = run(source, TrueTime::MAX);
-    let (check, before) = (first.check?, first.choices.len());
-    let choices = first.choices.into_iter().map(|(_, choice)| choice).collect();
-    let shrunk = shrink::shrink(&Schedule { choices }, check, effort, run);
-    let violation = again(&shrunk.schedule).violation?;
-    Some(Small { violation, before, schedule: shrunk.schedule, runs: shrunk.runs })
-}
-
 /// Runs the choices of a source with a trace that can be read.
 pub fn read_world<M: StateMachine>(
     source: impl Source + 'static,
@@ -205,12 +114,6 @@ pub fn read_world<M: StateMachine>(
     let mut world = World::<M>::new(Chooser::new(source), setup, Trace::reading());
     let outcome = run_world(&mut world);
     (outcome, world)
-}
-
-/// Converts nanoseconds to seconds for display.
-#[must_use]
-pub fn seconds(at: TrueTime) -> f64 {
-    Duration::from_nanos(at).as_secs_f64()
 }
 
 #[cfg(test)]

@@ -15,10 +15,12 @@
 mod cuts;
 mod redraw;
 mod retime;
+#[cfg(feature = "database")]
 mod words;
 
 pub use redraw::Redraw;
 pub use retime::Waits;
+#[cfg(feature = "database")]
 pub use words::in_words;
 
 use std::collections::BTreeSet;

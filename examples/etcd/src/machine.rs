@@ -5,6 +5,7 @@ use std::{fmt, time::Duration};
 use kotoba_db_cluster::service::{application::Application, *};
 use prost::Message;
 use redb::StorageBackend;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     error::{Error, Result},
@@ -19,7 +20,7 @@ const SWEEP: TimerId = TimerId(0);
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// A request that changes nothing.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Query {
     Range(RangeRequest),
     Txn(TxnRequest),

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use prost::{Enumeration, Message, Oneof};
+use serde::{Deserialize, Serialize};
 
 /// Declares prost messages with one line for each field: its name, its type, and its `#[prost]` attribute.
 macro_rules! messages {
     ($($(#[$doc:meta])* $name:ident { $($field:ident: $type:ty = $encoding:tt,)* })*) => {$(
         $(#[$doc])*
-        #[derive(Clone, PartialEq, ::prost::Message)]
+        #[derive(Clone, PartialEq, ::prost::Message, Serialize, Deserialize)]
         pub struct $name { $(#[prost $encoding] pub $field: $type,)* }
     )*};
 }
@@ -169,7 +170,7 @@ messages! {
     }
 }
 
-#[derive(Clone, PartialEq, Oneof)]
+#[derive(Clone, PartialEq, Oneof, Serialize, Deserialize)]
 pub enum Op {
     #[prost(message, tag = 1)]
     Range(RangeRequest),
@@ -181,7 +182,7 @@ pub enum Op {
     Txn(TxnRequest),
 }
 
-#[derive(Clone, PartialEq, Oneof)]
+#[derive(Clone, PartialEq, Oneof, Serialize, Deserialize)]
 pub enum OpResponse {
     #[prost(message, tag = 1)]
     Range(RangeResponse),

@@ -9,7 +9,11 @@ use kotoba_db_cluster::{
 };
 
 use super::{Check, Verdict, Violation};
+use crate::cause::Cause;
 use crate::machine::StateMachine;
+
+/// How often the log is applied again to find out whether a difference comes by chance.
+const REPLAYS: usize = 8;
 
 /// The committed log of one group.
 #[derive(Clone, Debug)]
@@ -138,6 +142,12 @@ impl<M: StateMachine> Ledger<M> {
         let last = self.entry(index).map_or_else(String::new, |entry| {
             format!("\n  the last entry before that: {}", asked::<M>(entry))
         });
+        if let Some(other) = (0..REPLAYS).map(|_| self.state_at(index)).find(|it| it.digest() != expected) {
+            let mut states = [machine.clone()].into_iter().chain((0..REPLAYS).map(|_| self.state_at(index)));
+            let difference = states.find(|it| it.digest() != other.digest()).map(|it| it.difference(&other));
+            let place = format_args!("{}: two replays of the log differ at {index}", self.group);
+            return Err(Cause::NotDeterministic.violation(place, &(difference.unwrap_or_default() + &last)));
+        }
         let message = format!(
             "{}: the state of host {host} at {index} has digest {found:016x}, the log gives {expected:016x}{}{last}",
             self.group,

@@ -55,6 +55,9 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
         {
             services::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
         }
+        Engine::World if subject.machine == Some(MachineName::Applications) => {
+            crate::service::leases::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
+        }
         Engine::World if subject.machine == Some(MachineName::Log) => {
             log::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
         }

@@ -13,6 +13,7 @@ use crate::{
     profile::Setup,
     report::{self, Heading},
     runner::{self, Outcome, Small},
+    service::leases,
     services::{self, ServiceWorkload},
     shrink::{Attempt, Effort, Waits, in_words},
     trace::{Line, Trace},
@@ -43,6 +44,8 @@ pub(super) enum MachineName {
     Hosts,
     /// `Service`: forwarding, sessions, background applying, groups that come and go, addresses, a lost majority.
     Services,
+    /// An `Application` and its clients: timers, subscriptions, upgrades, its own storage.
+    Applications,
     /// The write-ahead log alone, against a model.
     Log,
 }
@@ -59,6 +62,7 @@ impl MachineName {
             Self::Cypher => "cypher",
             Self::Hosts => "hosts",
             Self::Services => "services",
+            Self::Applications => "applications",
             Self::Log => "log",
         }
     }
@@ -74,6 +78,7 @@ impl MachineName {
             Self::Cypher => &Standalone(transactions::run_cypher),
             Self::Hosts => &Standalone(hosts::run),
             Self::Services => service::<EmbeddedRegisters>(),
+            Self::Applications => &Standalone(leases::run),
             Self::Log => &Standalone(log::run),
         }
     }

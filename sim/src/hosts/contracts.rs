@@ -7,12 +7,10 @@ use kotoba_db_cluster::{
     storage::wal::ReadDisk as _,
 };
 
-use super::{
-    process::Call,
-    world::{Event, MILLISECOND, World},
-};
+use super::{process::Call, world::World};
 use crate::{
     check::{Check, Verdict, Violation},
+    cluster::MILLISECOND,
     history::{TrueTime, nanos},
 };
 
@@ -23,16 +21,16 @@ const SNAPSHOT_FILES_MAX: usize = 2;
 
 impl World {
     pub(super) fn check_contracts(&mut self) -> Verdict {
-        if !self.is_healthy() {
+        if !self.cluster.is_healthy() {
             return Ok(());
         }
         // Let earlier lease promises and transfers expire.
-        self.run_until(self.now + 3 * nanos(self.config.timing.election))?;
+        self.run_until(self.cluster.now + 3 * nanos(self.config.timing.election))?;
         for group in self.groups.clone() {
             self.check_requests(group)?;
             self.check_operations(group)?;
         }
-        self.run_until(self.now + PROMPTLY)?;
+        self.run_until(self.cluster.now + PROMPTLY)?;
         self.check_snapshot_files()
     }
 
@@ -44,15 +42,14 @@ impl World {
         within: TrueTime,
         expected: Result<(), RequestError>,
     ) -> Verdict {
-        let (end, leader) = (self.now + within, self.leader(group));
+        let (end, leader) = (self.cluster.now + within, self.leader(group));
         self.outcomes.clear();
         if let Some(leader) = leader {
             calls.iter().for_each(|call| self.ask(leader, group, *call));
-            self.agenda.plan(self.now, Event::Poll(leader));
         }
-        self.run_until(self.now)?;
-        while self.outcomes.len() < calls.len() && self.now < end {
-            self.run_until(self.now + MILLISECOND)?;
+        self.run_until(self.cluster.now)?;
+        while self.outcomes.len() < calls.len() && self.cluster.now < end {
+            self.run_until(self.cluster.now + MILLISECOND)?;
         }
         if self.outcomes == vec![expected; calls.len()] {
             return Ok(());
@@ -78,26 +75,27 @@ impl World {
         }
         // These ask for the lease, which takes a flush of each promise.
         self.demand(group, &[Call::Read; 2], PROMPTLY, Ok(()))?;
-        self.run_until(self.now + 3 * nanos(self.config.timing.heartbeat))?;
+        self.run_until(self.cluster.now + 3 * nanos(self.config.timing.heartbeat))?;
         // A request with an even tag reads by lease.
         self.tags |= 1;
         self.demand(group, &[Call::Read], 0, Ok(()))
     }
 
     fn check_operations(&mut self, group: GroupId) -> Verdict {
-        let (spare, election) = (ReplicaId(self.nodes.len() as u64), nanos(self.config.timing.election));
+        let (spare, election) =
+            (ReplicaId(self.cluster.nodes.len() as u64), nanos(self.config.timing.election));
         // A removed member that is not stopped goes on asking for votes.
         if self.removed.iter().any(|(of, _)| *of == group) {
             return Ok(());
         }
         self.demand(group, &[Call::AddVoter(spare)], 2 * election, Ok(()))?;
-        self.run_until(self.now + election)?;
+        self.run_until(self.cluster.now + election)?;
         for is_named in [true, false] {
             let before = self.leader(group);
-            let successor = before.map(|leader| (leader + 1) % self.nodes.len()).filter(|_| is_named);
+            let successor = before.map(|leader| (leader + 1) % self.cluster.nodes.len()).filter(|_| is_named);
             let to = successor.map(|node| ReplicaId(node as u64 + 1));
             self.demand(group, &[Call::Transfer(to)], PROMPTLY, Ok(()))?;
-            self.run_until(self.now + election)?;
+            self.run_until(self.cluster.now + election)?;
             let after = self.leader(group);
             if after == before || is_named && after != successor {
                 let what =
@@ -110,9 +108,10 @@ impl World {
     }
 
     fn check_snapshot_files(&self) -> Verdict {
-        for (node, life) in self.nodes.iter().enumerate().filter_map(|(at, it)| Some((at, it.life.as_ref()?)))
+        for (node, life) in
+            self.cluster.nodes.iter().enumerate().filter_map(|(at, it)| Some((at, it.life.as_ref()?)))
         {
-            let names = life.storage.snapshots.disk.list().unwrap_or_default();
+            let names = life.process.storage.snapshots.disk.list().unwrap_or_default();
             // A task may be about to remove one.
             if life.tasks == 0 && names.len() > SNAPSHOT_FILES_MAX * self.groups.len() {
                 let what = format!("member {} keeps these snapshots: {names:?}", node + 1);

@@ -4,7 +4,6 @@
 //! guide promises: outcomes, timeouts, and the commands that a state machine is given.
 
 mod contracts;
-mod faults;
 mod journal;
 mod process;
 mod recovery;
@@ -12,12 +11,10 @@ mod refusals;
 mod requests;
 mod world;
 
-use std::time::Duration;
-
 use self::world::World;
 use crate::{
     choice::{Chooser, Source},
-    runner::{Outcome, Reading, caught},
+    outcome::{Reading, caught},
     situations::Situation,
     trace::Trace,
 };
@@ -44,10 +41,7 @@ pub(crate) const EXPECTED: [Situation; 14] = [
 pub(crate) fn run(source: Box<dyn Source>, trace: Trace) -> Reading {
     let mut world = World::new(Chooser::new(source), trace);
     let violation = caught(|| world.run()).unwrap_or_else(Err).err();
-    let World { trace, situations, now, .. } = world;
-    let simulated = Duration::from_nanos(now);
-    let outcome = Outcome { violation, hash: trace.hash(), events: trace.events(), simulated, situations };
-    Reading { outcome, trace, history: Vec::new() }
+    world.cluster.finish(violation)
 }
 
 #[cfg(test)]

@@ -3,13 +3,23 @@
 use std::time::Duration;
 
 use kotoba_db_cluster::{
-    host::{Action, Completion, ConfigurationChange, Event, Host, Member, PacketError, ReplicaId},
+    host::{Action, ConfigurationChange, Event, Host, Member, PacketError, ReplicaId, Storage, Task},
     raft::{GroupId, Now, PeerId, ReadMode, Replica},
+    storage::wal::MemDisk,
 };
 
 use super::journal::{Journal, Tag};
+use crate::{
+    check::Verdict,
+    cluster::{self, Polled},
+};
 
-pub(super) enum Process {
+pub(super) struct Process {
+    pub(super) engine: Engine,
+    pub(super) storage: Storage<MemDisk>,
+}
+
+pub(super) enum Engine {
     Member(Box<Member<Journal, Tag>>),
     Host(Box<Host<Journal, Tag>>),
 }
@@ -28,13 +38,13 @@ pub(super) enum Call {
 macro_rules! call {
     ($process:expr, $method:ident($($group:expr)?; $($argument:expr),*)) => {
         match $process {
-            Process::Member(member) => member.$method($($argument),*),
-            Process::Host(host) => host.$method($($group,)? $($argument),*),
+            Engine::Member(member) => member.$method($($argument),*),
+            Engine::Host(host) => host.$method($($group,)? $($argument),*),
         }
     };
 }
 
-impl Process {
+impl Engine {
     pub(super) fn call(&mut self, group: GroupId, call: Call, tag: Tag) {
         match (call, self) {
             (Call::Propose { bytes }, process) => {
@@ -63,14 +73,6 @@ impl Process {
         call!(self, compact(group;));
     }
 
-    pub(super) fn complete(&mut self, completion: Completion<Journal>) {
-        call!(self, complete(; completion));
-    }
-
-    pub(super) fn shut_down(&mut self) {
-        call!(self, shut_down(;));
-    }
-
     pub(super) fn replica(&self, group: GroupId) -> Option<&Replica> {
         call!(self, replica(group;))
     }
@@ -87,15 +89,8 @@ impl Process {
         }
     }
 
-    pub(super) fn disconnected(&mut self, id: u64) {
-        match self {
-            Self::Member(member) => member.disconnected(ReplicaId(id)),
-            Self::Host(host) => host.disconnected(PeerId(id)),
-        }
-    }
-
     /// A member's error becomes the event by which a host reports it.
-    pub(super) fn poll(&mut self, uptime: Duration) -> Option<Action<Journal, Tag, PeerId>> {
+    fn poll(&mut self, uptime: Duration) -> Option<Action<Journal, Tag, PeerId>> {
         let member = match self {
             Self::Member(member) => member,
             Self::Host(host) => return host.poll(uptime),
@@ -109,11 +104,44 @@ impl Process {
             Err(error) => Action::Event(Box::new(Event::Failed(GroupId(1), error))),
         })
     }
+}
 
-    pub(super) fn timeout(&self, uptime: Duration) -> Option<Duration> {
-        match self {
-            Self::Member(member) => Some(member.timeout(uptime)),
-            Self::Host(host) => host.deadline().map(|deadline| deadline.since(Now::from(uptime).monotonic)),
+impl cluster::Process for Process {
+    type Task = Task<Journal>;
+    type Output = Action<Journal, Tag, PeerId>;
+
+    fn poll(&mut self, uptime: Duration) -> Option<Polled<Self::Task, Self::Output>> {
+        Some(match self.engine.poll(uptime)? {
+            Action::Task(task) => Polled::Disk(task),
+            action => Polled::Output(action),
+        })
+    }
+
+    fn timeout(&self, uptime: Duration) -> Option<Duration> {
+        match &self.engine {
+            Engine::Member(member) => Some(member.timeout(uptime)),
+            Engine::Host(host) => host.deadline().map(|deadline| deadline.since(Now::from(uptime).monotonic)),
         }
+    }
+
+    fn run(&mut self, task: Self::Task) -> Verdict {
+        let completion = self.storage.run(task);
+        call!(&mut self.engine, complete(; completion));
+        Ok(())
+    }
+
+    fn disconnected(&mut self, id: ReplicaId) {
+        match &mut self.engine {
+            Engine::Member(member) => member.disconnected(id),
+            Engine::Host(host) => host.disconnected(PeerId(id.0)),
+        }
+    }
+
+    fn shut_down(&mut self) {
+        call!(&mut self.engine, shut_down(;));
+    }
+
+    fn disks(&mut self) -> [&mut MemDisk; 2] {
+        [self.storage.log.writer.disk_mut(), &mut self.storage.snapshots.disk]
     }
 }

@@ -2,12 +2,10 @@
 
 use kotoba_db_cluster::raft::{GroupId, Replica};
 
-use super::{
-    process::Call,
-    world::{Event, MILLISECOND, Node, World},
-};
+use super::{process::Call, world::World};
 use crate::{
     check::{Check, Verdict, Violation},
+    cluster::{FAULT_MAX, MILLISECOND},
     history::{TrueTime, nanos},
 };
 
@@ -17,7 +15,7 @@ const POLL: TrueTime = 20 * MILLISECOND;
 impl World {
     pub(super) fn check_recovery(&mut self) -> Verdict {
         // The longest fault ends.
-        self.run_until(self.now + 3_000 * MILLISECOND)?;
+        self.run_until(self.cluster.now + FAULT_MAX)?;
         self.served.clear();
         self.expect(Check::Liveness, TIMEOUT, Self::outage)?;
         self.expect(Check::Convergence, TIMEOUT, Self::lag)?;
@@ -42,20 +40,20 @@ impl World {
         within: TrueTime,
         problem: fn(&mut Self, GroupId) -> Option<String>,
     ) -> Verdict {
-        let (end, groups) = (self.now + within, self.groups.clone());
+        let (end, groups) = (self.cluster.now + within, self.groups.clone());
         while let Some(what) =
             groups.iter().find_map(|&group| Some(format!("{group}: {}", problem(self, group)?)))
         {
-            if self.now >= end {
+            if self.cluster.now >= end {
                 return Err(Violation::new(check, format!("in a healed cluster, {what}")));
             }
-            self.run_until(end.min(self.now + POLL))?;
+            self.run_until(end.min(self.cluster.now + POLL))?;
         }
         Ok(())
     }
 
     fn replica(&self, node: usize, group: GroupId) -> Option<&Replica> {
-        self.nodes[node].life.as_ref()?.process.replica(group)
+        self.cluster.process(node)?.engine.replica(group)
     }
 
     /// The nodes in the leader's configuration.
@@ -68,14 +66,13 @@ impl World {
         let is_read = [false, true].into_iter().find(|is_read| !self.served.contains(&(group, *is_read)))?;
         if let Some(leader) = self.leader(group) {
             self.ask(leader, group, if is_read { Call::Read } else { Call::Propose { bytes: 8 } });
-            self.agenda.plan(self.now, Event::Poll(leader));
         }
         Some("no request is served".to_owned())
     }
 
     fn lag(&mut self, group: GroupId) -> Option<String> {
         let Some(members) = self.members(group) else { return Some("nobody leads".to_owned()) };
-        let count = |node: usize| Some(self.nodes[node].life.as_ref()?.process.machine(group)?.count);
+        let count = |node: usize| Some(self.cluster.process(node)?.engine.machine(group)?.count);
         let all = self.ledger(group).borrow().commands.len();
         let behind = members.into_iter().find(|node| count(*node) != Some(all))?;
         Some(format!("member {} lacks commands", behind + 1))
@@ -94,15 +91,13 @@ impl World {
         // A higher threshold would take long to reach.
         let is_explicit = threshold > 10_000;
         if is_explicit {
-            self.nodes[node].life.iter_mut().for_each(|life| life.process.compact(group));
-            self.agenda.plan(self.now, Event::Poll(node));
+            self.cluster.call(node).into_iter().for_each(|process| process.engine.compact(group));
         }
         if let Some(leader) = self
             .leader(group)
             .filter(|_| self.requests.is_empty() && since < 2 * threshold.clamp(2_000, 5_000))
         {
             self.ask(leader, group, Call::Propose { bytes: 500 });
-            self.agenda.plan(self.now, Event::Poll(leader));
         }
         Some(format!("member {} keeps entry {last} in its log", node + 1))
     }
@@ -115,16 +110,10 @@ impl World {
         members.into_iter().find(is_awake).map(|node| format!("member {} does not hibernate", node + 1))
     }
 
-    /// Whether all processes run, and no fault is active or pending.
-    pub(super) fn is_healthy(&self) -> bool {
-        self.nodes.iter().all(|node: &Node| {
-            node.isolated_until < self.now && node.life.as_ref().is_some_and(|life| life.is_sound(self.now))
-        })
-    }
-
     /// Without a lease, followers that are notified of their leader's death do not wait for the election timeout.
     fn check_failover(&mut self) -> Verdict {
-        let ([group], true) = (&self.groups[..], self.config.timing.lease.is_none() && self.is_healthy())
+        let ([group], true) =
+            (&self.groups[..], self.config.timing.lease.is_none() && self.cluster.is_healthy())
         else {
             return Ok(());
         };
@@ -135,8 +124,8 @@ impl World {
         let Some(leader) = self.leader(*group).filter(has_majority) else { return Ok(()) };
         self.requests.retain(|_, request| request.node != leader);
         // No packet arrives after its connection has closed.
-        (self.nodes[leader].life, self.nodes[leader].isolated_until) = (None, TrueTime::MAX);
-        self.disconnect(leader);
+        (self.cluster.nodes[leader].life, self.cluster.nodes[leader].isolated_until) = (None, TrueTime::MAX);
+        self.cluster.disconnect(leader);
         let within = nanos(self.config.timing.election - self.config.timing.heartbeat);
         self.expect(Check::Liveness, within, |world, group| {
             world

@@ -22,17 +22,17 @@ const PACKET_PERMILLE: u32 = 20;
 impl World {
     /// Delivers a copy of a packet that is damaged, or for another member.
     pub(super) fn check_bad_packet(&mut self, to: usize, packet: &[u8]) -> Verdict {
-        if !self.choices.chance(Topic::Chunk, 0, PACKET_PERMILLE) {
+        if !self.cluster.choices.chance(Topic::Chunk, 0, PACKET_PERMILLE) {
             return Ok(());
         }
-        let (mut bad, mut node, at) = (packet.to_vec(), to, self.below(Topic::Chunk, packet.len()));
-        match self.below(Topic::Chunk, 4) {
-            0 => bad[at] ^= 1 << self.below(Topic::Chunk, 8),
+        let (mut bad, mut node, at) = (packet.to_vec(), to, self.cluster.below(Topic::Chunk, packet.len()));
+        match self.cluster.below(Topic::Chunk, 4) {
+            0 => bad[at] ^= 1 << self.cluster.below(Topic::Chunk, 8),
             1 => bad.truncate(at),
             2 => bad.push(0),
-            _ => node = (to + 1) % self.nodes.len(),
+            _ => node = (to + 1) % self.cluster.nodes.len(),
         }
-        match self.nodes[node].life.as_mut().map(|life| life.process.receive(bad)) {
+        match self.cluster.call(node).map(|process| process.engine.receive(bad)) {
             None => Ok(()),
             Some(Err(PacketError::OtherRecipient(_))) if node != to => Ok(()),
             Some(Err(PacketError::Malformed(_))) if node == to => Ok(()),
@@ -43,7 +43,7 @@ impl World {
     /// Opens copies of a member's disks as another member's, or as those of another cluster.
     pub(super) fn check_wrong_start(&mut self, node: usize, disks: &Disks<MemDisk>) -> Verdict {
         let (mut config, own) = (self.config.clone(), node as u64 + 1);
-        let is_other_cluster = self.below(Topic::Operator, 2) == 0;
+        let is_other_cluster = self.cluster.below(Topic::Operator, 2) == 0;
         if is_other_cluster {
             config.cluster = Config::new("another").cluster;
         }

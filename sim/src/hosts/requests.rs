@@ -5,14 +5,11 @@ use kotoba_db_cluster::{
     raft::{GroupId, RoleKind},
 };
 
-use super::{
-    journal::Tag,
-    process::Call,
-    world::{MILLISECOND, World},
-};
+use super::{journal::Tag, process::Call, world::World};
 use crate::{
     check::{Check, Verdict, Violation},
     choice::Topic,
+    cluster::MILLISECOND,
     history::{TrueTime, nanos},
     situations::Situation,
     trace::Kind,
@@ -34,36 +31,39 @@ pub(super) struct Request {
 impl World {
     pub(super) fn leader(&self, group: GroupId) -> Option<usize> {
         let term_as_leader = |node: usize| {
-            let role = self.nodes[node].life.as_ref()?.process.replica(group)?.role();
+            let role = self.cluster.process(node)?.engine.replica(group)?.role();
             (role.role == RoleKind::Leader).then_some((role.term, node))
         };
-        (0..self.nodes.len()).filter_map(term_as_leader).max().map(|(_, node)| node)
+        (0..self.cluster.nodes.len()).filter_map(term_as_leader).max().map(|(_, node)| node)
     }
 
     pub(super) fn ask(&mut self, node: usize, group: GroupId, call: Call) {
         let acknowledged = self.ledger(group).borrow().acknowledged;
-        let Some(life) = &mut self.nodes[node].life else { return };
+        let Some(process) = self.cluster.call(node) else { return };
         self.tags += 1;
         let (tag, config) = (self.tags, &self.config);
-        life.process.call(group, call, tag);
+        process.engine.call(group, call, tag);
         let timeout =
             if matches!(call, Call::AddVoter(_)) { config.catch_up_timeout } else { config.request_timeout };
-        let deadline = self.now + nanos(timeout) + TIMEOUT_SLACK;
+        let deadline = self.cluster.now + nanos(timeout) + TIMEOUT_SLACK;
         self.requests.insert(tag, Request { node, group, call, acknowledged, deadline });
-        self.note(node, Kind::Client, format_args!("request {tag}: {call:?} in {group}"));
+        self.cluster.note(node, Kind::Client, format_args!("request {tag}: {call:?} in {group}"));
     }
 
-    /// Makes some requests between two polls. Returns the node that has them.
-    pub(super) fn draw_requests(&mut self) -> usize {
-        self.choices.next_turn_of_client(0);
-        let group = self.choices.one_of(Topic::Client, 0, &self.groups);
-        let any = self.below(Topic::Asked, self.nodes.len());
-        let node = self.leader(group).filter(|_| self.below(Topic::Stray, 4) != 1).unwrap_or(any);
-        for _ in 0..self.choices.one_of(Topic::Burst, 0, &[0, 1, 1, 1, 1, 3, 12]) {
-            let (spare, some) = (self.nodes.len(), 1 + self.below(Topic::Client, self.nodes.len()));
+    /// Makes some requests between two polls.
+    pub(super) fn draw_requests(&mut self) {
+        self.cluster.choices.next_turn_of_client(0);
+        let group = self.cluster.choices.one_of(Topic::Client, 0, &self.groups);
+        let any = self.cluster.below(Topic::Asked, self.cluster.nodes.len());
+        let node = self.leader(group).filter(|_| self.cluster.below(Topic::Stray, 4) != 1).unwrap_or(any);
+        for _ in 0..self.cluster.choices.one_of(Topic::Burst, 0, &[0, 1, 1, 1, 1, 3, 12]) {
+            let (spare, some) =
+                (self.cluster.nodes.len(), 1 + self.cluster.below(Topic::Client, self.cluster.nodes.len()));
             let [spare, some] = [spare, some].map(|id| ReplicaId(id as u64));
-            let call = match self.below(Topic::Client, 100) {
-                0..60 => Call::Propose { bytes: self.choices.one_of(Topic::Client, 0, &[8, 8, 100, 1_500]) },
+            let call = match self.cluster.below(Topic::Client, 100) {
+                0..60 => Call::Propose {
+                    bytes: self.cluster.choices.one_of(Topic::Client, 0, &[8, 8, 100, 1_500]),
+                },
                 // No id is used again once its removal was asked for.
                 94 | 95 if self.has_operators && !self.removed.contains(&(group, spare)) => {
                     Call::AddVoter(spare)
@@ -72,7 +72,7 @@ impl World {
                 97 if self.has_operators => Call::Transfer(Some(some)),
                 98 if self.has_operators => Call::Transfer(None),
                 99 => {
-                    self.nodes[node].life.iter_mut().for_each(|life| life.process.compact(group));
+                    self.cluster.call(node).into_iter().for_each(|process| process.engine.compact(group));
                     continue;
                 }
                 _ => Call::Read,
@@ -87,7 +87,6 @@ impl World {
             }
             self.ask(node, group, call);
         }
-        node
     }
 
     /// `Ok(None)` is the outcome of a change of members or leaders.
@@ -97,7 +96,7 @@ impl World {
         tag: Tag,
         result: &Result<Option<Response<usize>>, RequestError>,
     ) -> Verdict {
-        self.note(node, Kind::Client, format_args!("request {tag}: {result:?}"));
+        self.cluster.note(node, Kind::Client, format_args!("request {tag}: {result:?}"));
         self.outcomes.push(result.as_ref().map(drop).map_err(Clone::clone));
         let fail = |check, what: &str| {
             Err(Violation::new(check, format!("request {tag} ends with {result:?}, {what}")))
@@ -106,8 +105,8 @@ impl World {
             return fail(Check::Answers, "but is not pending");
         };
         let (ledger, life) =
-            (self.ledger(group), self.nodes[node].life.as_ref().expect("it has just answered"));
-        let (mut ledger, replica) = (ledger.borrow_mut(), life.process.replica(group));
+            (self.ledger(group), self.cluster.nodes[node].life.as_ref().expect("it has just answered"));
+        let (mut ledger, replica) = (ledger.borrow_mut(), life.process.engine.replica(group));
         let members = replica.map(|replica| replica.configuration());
         let situation = match (call, result) {
             (Call::Propose { .. } | Call::Read, &Ok(Some(Response { index, value }))) => {
@@ -147,12 +146,12 @@ impl World {
                 Situation::RefusedBusy
             }
         };
-        self.situations.count(situation);
+        self.cluster.situations.count(situation);
         Ok(())
     }
 
     pub(super) fn check_deadlines(&self) -> Verdict {
-        let overdue = self.requests.iter().find(|(_, request)| request.deadline < self.now);
+        let overdue = self.requests.iter().find(|(_, request)| request.deadline < self.cluster.now);
         overdue.map_or(Ok(()), |(tag, request)| {
             Err(Violation::new(Check::Answers, format!("request {tag} outlasts its timeout: {request:?}")))
         })

@@ -204,6 +204,7 @@ fn build(
     }
     cargo
         .args(["build", "--profile", profile, "--package", "kotoba-sim", "--bin", PROGRAM])
+        .args(["--features", "madsim"])
         .args(profile_options())
         .args(incremental_options())
         .arg("--target-dir")

@@ -5,11 +5,12 @@ use kotoba_db_cluster::service::{Change, GroupId, Index, Response, ServiceError,
 use super::{
     ServiceWorkload,
     audit::{Audited, CommandId},
-    world::{MILLISECOND, Tag, World},
+    world::{Tag, World},
 };
 use crate::{
     check::{Check, Verdict, Violation},
     choice::Topic,
+    cluster::MILLISECOND,
     history::{TrueTime, nanos},
     machine::Call,
     situations::Situation,
@@ -53,8 +54,8 @@ impl<W: ServiceWorkload> World<W> {
     pub(super) fn register(&mut self, node: usize, group: GroupId, intent: Intent) -> Tag {
         self.tags += 1;
         let (tag, acknowledged) = (self.tags, self.ledgers[&group].borrow().acknowledged);
-        self.note(node, Kind::Client, format_args!("request {tag}: {intent:?} in {group}"));
-        self.requests.insert(tag, Request { node, group, intent, acknowledged, began: self.now });
+        self.cluster.note(node, Kind::Client, format_args!("request {tag}: {intent:?} in {group}"));
+        self.requests.insert(tag, Request { node, group, intent, acknowledged, began: self.cluster.now });
         tag
     }
 
@@ -70,18 +71,19 @@ impl<W: ServiceWorkload> World<W> {
 
     pub(super) fn draw_request(&mut self, node: usize) {
         // The last clients are rare, so that their sessions expire.
-        let client = self.below(Topic::Client, CLIENTS).min(self.below(Topic::Client, CLIENTS));
-        let group = self.choices.one_of(Topic::Client, 0, &self.groups);
-        let command = match W::call(&W::draw(&mut self.choices, client as u32, self.tags)) {
+        let client =
+            self.cluster.below(Topic::Client, CLIENTS).min(self.cluster.below(Topic::Client, CLIENTS));
+        let group = self.cluster.choices.one_of(Topic::Client, 0, &self.groups);
+        let command = match W::call(&W::draw(&mut self.cluster.choices, client as u32, self.tags)) {
             Call::Read(query) => return self.read(node, group, Some(query)),
             Call::Propose(command) => [&[0], &command[..]].concat(),
         };
         let count = self.clients[client].len();
         let is_open = |last: &Command| !last.is_over && self.groups.contains(&last.group);
         let is_open = self.clients[client].last().is_some_and(is_open);
-        let sequence = match self.below(Topic::Client, 8) {
+        let sequence = match self.cluster.below(Topic::Client, 8) {
             0..3 => return self.propose(node, group, &command),
-            3 if count > 0 => count - 1 - self.below(Topic::Client, count.min(4)),
+            3 if count > 0 => count - 1 - self.cluster.below(Topic::Client, count.min(4)),
             _ if is_open => count - 1,
             _ => count,
         };
@@ -91,11 +93,11 @@ impl<W: ServiceWorkload> World<W> {
                 id,
                 group,
                 bytes: [&id.to_le_bytes(), &command[..]].concat(),
-                began: self.now,
+                began: self.cluster.now,
                 is_over: false,
             });
         } else {
-            self.situations.count(Situation::Retried);
+            self.cluster.situations.count(Situation::Retried);
         }
         let Command { group, bytes, .. } = self.clients[client][sequence].clone();
         let tag = self.register(node, group, Intent::ProposeOnce(client, sequence));
@@ -110,15 +112,16 @@ impl<W: ServiceWorkload> World<W> {
         let fail = |check, what: &str| {
             Err(Violation::new(check, format!("{request:?} ends with {result:?}, {what}")))
         };
-        let (mut command, mut may_expire) = (None, self.has_stores);
+        let (mut command, mut may_expire) = (None, false);
         match request.intent {
             Intent::Read => {}
             Intent::Propose(id) => command = Some(id),
             Intent::ProposeOnce(client, sequence) => {
                 may_expire |= (self.clients[client].len() - sequence) as u64 > self.settings.session_window;
                 let sent = &mut self.clients[client][sequence];
-                may_expire |= self.now - sent.began >= nanos(self.settings.session_timeout);
-                sent.is_over |= matches!(result, Ok(_) | Err(ServiceError::Expired));
+                may_expire |= self.cluster.now - sent.began >= nanos(self.settings.session_timeout);
+                sent.is_over |=
+                    matches!(result, Ok(_) | Err(ServiceError::Expired | ServiceError::BadReply(_)));
                 command = Some(sent.id);
             }
             Intent::Change(_) | Intent::AddGroup | Intent::RemoveGroup => {
@@ -144,6 +147,12 @@ impl<W: ServiceWorkload> World<W> {
                 if command.is_some() { Situation::WriteAnswered } else { Situation::ReadAnswered }
             }
             Err(ServiceError::Unknown) if command.is_some() => Situation::GivenUp,
+            // A machine may store a command just before a crash, which then loses the reply.
+            Err(ServiceError::BadReply(_))
+                if self.has_stores && command.is_some_and(|id| ledger.indexes.contains_key(&id)) =>
+            {
+                return Ok(());
+            }
             Err(ServiceError::Expired) if may_expire => Situation::RefusedAsOver,
             Err(error @ (ServiceError::Unavailable | ServiceError::Busy | ServiceError::NotHere)) => {
                 if let Intent::Propose(id) = request.intent {
@@ -153,7 +162,7 @@ impl<W: ServiceWorkload> World<W> {
             }
             Err(_) => return fail(Check::Answers, "without a cause"),
         };
-        self.situations.count(situation);
+        self.cluster.situations.count(situation);
         Ok(())
     }
 
@@ -164,7 +173,7 @@ impl<W: ServiceWorkload> World<W> {
                 Intent::Change(Change::AddVoter(..)) => self.settings.host.catch_up_timeout,
                 _ => self.settings.host.request_timeout,
             };
-            self.now > request.began + nanos(timeout) + 100 * MILLISECOND
+            self.cluster.now > request.began + nanos(timeout) + 100 * MILLISECOND
         };
         if let Some(request) = self.requests.values().find(is_overdue) {
             return Err(Violation::new(Check::Answers, format!("{request:?} outlasts its timeout")));

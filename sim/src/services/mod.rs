@@ -8,21 +8,19 @@ mod operator;
 mod phases;
 mod world;
 
-use std::time::Duration;
-
 use kotoba_db_cluster::service::ServiceMachine;
 
 use self::world::World;
 use crate::{
     choice::{Chooser, Source},
     machine::Workload,
-    runner::{Outcome, Reading, caught},
+    outcome::{Reading, caught},
     situations::Situation,
     trace::Trace,
 };
 
 /// The situations that 200 seeds must reach.
-pub(crate) const EXPECTED: [Situation; 13] = [
+pub(crate) const EXPECTED: [Situation; 12] = [
     Situation::WriteAnswered,
     Situation::ReadAnswered,
     Situation::Retried,
@@ -34,20 +32,16 @@ pub(crate) const EXPECTED: [Situation; 13] = [
     Situation::HandedOver,
     Situation::CrashedWriting,
     Situation::DiskFull,
-    Situation::Wiped,
     Situation::Outage,
 ];
 
-pub(crate) trait ServiceWorkload: Workload<Machine: ServiceMachine> {}
+pub(crate) trait ServiceWorkload: Workload<Machine: ServiceMachine> + 'static {}
 
-impl<W: Workload<Machine: ServiceMachine>> ServiceWorkload for W {}
+impl<W: Workload<Machine: ServiceMachine> + 'static> ServiceWorkload for W {}
 
 /// Runs the choices of a source.
 pub(crate) fn run<W: ServiceWorkload>(source: Box<dyn Source>, trace: Trace) -> Reading {
     let mut world = World::<W>::new(Chooser::new(source), trace);
     let violation = caught(|| world.run()).unwrap_or_else(Err).err();
-    let World { trace, situations, now, .. } = world;
-    let simulated = Duration::from_nanos(now);
-    let outcome = Outcome { violation, hash: trace.hash(), events: trace.events(), simulated, situations };
-    Reading { outcome, trace, history: Vec::new() }
+    world.cluster.finish(violation)
 }

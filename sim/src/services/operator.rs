@@ -8,11 +8,12 @@ use super::{
     ServiceWorkload,
     audit::Audited,
     clients::{Intent, Request},
-    world::{World, id_of},
+    world::World,
 };
 use crate::{
     check::{Check, Verdict, Violation},
     choice::Topic,
+    cluster::id_of,
     situations::Situation,
 };
 
@@ -25,9 +26,11 @@ impl<W: ServiceWorkload> World<W> {
     }
 
     pub(super) fn draw_operation(&mut self, node: usize) {
-        let (group, spare) = (self.choices.one_of(Topic::Operator, 0, &self.groups), self.nodes.len() - 1);
-        let (any, address) = (id_of(self.below(Topic::Operator, self.nodes.len())), self.address(spare));
-        match self.below(Topic::Operator, 10) {
+        let (group, spare) =
+            (self.cluster.choices.one_of(Topic::Operator, 0, &self.groups), self.cluster.nodes.len() - 1);
+        let (any, address) =
+            (id_of(self.cluster.below(Topic::Operator, self.cluster.nodes.len())), self.address(spare));
+        match self.cluster.below(Topic::Operator, 10) {
             1 | 2 if self.groups.len() < GROUPS_MAX => {
                 let new = GroupId(self.ledgers.len() as u32 + 1);
                 self.ledgers.insert(new, Rc::default());
@@ -36,7 +39,9 @@ impl<W: ServiceWorkload> World<W> {
             3 | 4 if group != self.groups[0] => self.groups.retain(|other| *other != group),
             5 => self.change(node, group, Change::AddVoter(id_of(spare), address)),
             6 => self.change(node, group, Change::AddLearner(id_of(spare), address)),
-            7 if spare > 2 => self.change(node, group, Change::Remove(id_of(spare - 1))),
+            7 if spare > 2 && !self.may_lose_disk => {
+                self.change(node, group, Change::Remove(id_of(spare - 1)));
+            }
             8 => self.change(node, group, Change::TransferLeadership(Some(any))),
             9 => self.change(node, group, Change::TransferLeadership(None)),
             _ => self.service(node).compact(group),
@@ -50,14 +55,13 @@ impl<W: ServiceWorkload> World<W> {
                 (it.node, it.group) == (node, group)
                     && matches!(it.intent, Intent::AddGroup | Intent::RemoveGroup)
             };
-            let (is_dropped, founders) = (!self.groups.contains(&group), self.nodes.len() - 1);
-            let is_skipped = is_dropped && self.below(Topic::Operator, 2) == 0;
-            let member = &mut self.nodes[node];
-            let Some(process) = member.process.as_mut().filter(|_| !self.requests.values().any(is_busy))
-            else {
+            let (is_dropped, founders) = (!self.groups.contains(&group), self.cluster.nodes.len() - 1);
+            let is_skipped = is_dropped && self.cluster.below(Topic::Operator, 2) == 0;
+            if self.cluster.process(node).is_none() || self.requests.values().any(is_busy) {
                 continue;
-            };
-            if process.tried.insert(group) && !is_skipped {
+            }
+            let member = &mut self.members[node];
+            if member.tried.insert(group) && !is_skipped {
                 let start = match member.added.contains(&group) && !is_dropped {
                     true => Start::Resume,
                     false if node == founders => Start::Join,
@@ -74,22 +78,25 @@ impl<W: ServiceWorkload> World<W> {
     }
 
     pub(super) fn done(&mut self, request: &Request, result: &Result<(), ServiceError>) -> Verdict {
-        let (member, group) = (&mut self.nodes[request.node], request.group);
+        let (member, group) = (&mut self.members[request.node], request.group);
         match (&request.intent, result) {
             (Intent::AddGroup, Ok(())) if !member.removed.contains(&group) => _ = member.added.insert(group),
             (Intent::AddGroup, Err(error))
                 if !self.groups.contains(&group) && error.to_string().contains("was removed") => {}
             (Intent::RemoveGroup, Ok(())) => {
                 member.removed.insert(group);
-                self.situations.count(Situation::Wiped);
             }
             (Intent::AddGroup | Intent::RemoveGroup, Err(_))
-                if member.process.as_ref().is_some_and(|it| it.is_doomed) => {}
+                if self.cluster.nodes[request.node]
+                    .life
+                    .as_ref()
+                    .is_some_and(|it| it.may_fail || it.is_stopping) => {}
             (Intent::Change(Change::TransferLeadership(_)), Ok(())) => {
-                self.situations.count(Situation::HandedOver);
+                self.cluster.situations.count(Situation::HandedOver);
             }
-            (Intent::Change(_), Ok(())) => self.situations.count(Situation::MembersChanged),
+            (Intent::Change(_), Ok(())) => self.cluster.situations.count(Situation::MembersChanged),
             (Intent::Change(_), Err(_)) => {}
+            _ if let Some(failure) = self.ledgers[&group].borrow_mut().failure.take() => return Err(failure),
             _ => return Err(Violation::new(Check::Recovery, format!("{request:?} ends with {result:?}"))),
         }
         Ok(())

@@ -8,13 +8,13 @@ use kotoba_db_cluster::{
 
 use super::{
     ServiceWorkload,
-    world::{Event, FAULTS_END, MILLISECOND, Node, World, id_of},
+    world::{Member, Requests, World},
 };
 use crate::{
     check::{Check, Verdict, Violation},
     choice::Topic,
+    cluster::{FAULT_MAX, FAULTS_END, MILLISECOND, id_of},
     situations::Situation,
-    trace::Kind,
 };
 
 /// Rounds of a probe, each of at least 100 ms, before a healed cluster counts as stuck.
@@ -22,73 +22,22 @@ const ATTEMPTS: usize = 100;
 
 impl<W: ServiceWorkload> World<W> {
     pub(super) fn run(&mut self) -> Verdict {
-        (0..self.nodes.len()).for_each(|node| self.agenda.plan(0, Event::Start(node)));
-        self.agenda.plan(0, Event::Requests);
-        self.agenda.plan(500 * MILLISECOND, Event::Fault);
+        self.cluster.plan(0, Requests);
         self.run_for(FAULTS_END)?;
-        for node in 0..self.nodes.len() {
-            if self.nodes[node].process.as_ref().is_some_and(|process| process.is_doomed) {
+        self.cluster.heal();
+        for node in 0..self.members.len() {
+            if self.cluster.nodes[node].life.as_ref().is_some_and(|life| life.may_fail) {
                 self.crash(node);
             }
         }
-        self.run_for(4_000 * MILLISECOND)?;
+        self.run_for(2 * FAULT_MAX + 1_000 * MILLISECOND)?;
         self.check_removals()?;
         self.check_service()?;
-        match self.below(Topic::Profile, 3) {
+        match self.cluster.below(Topic::Profile, 3) {
             1 => self.move_all(),
             2 => self.lose_majority(),
             _ => Ok(()),
         }
-    }
-
-    pub(super) fn strike(&mut self, node: usize) -> Verdict {
-        let (until, operations) = (self.now + self.fault_length(), self.choices.below(Topic::Disk, 0, 6));
-        let (fault, hits_log) = (self.below(Topic::Fault, 8), self.below(Topic::Disk, 2) == 0);
-        let Some(process) = &mut self.nodes[node].process else { return Ok(()) };
-        let disk = if hits_log {
-            process.storage.log.writer.disk_mut()
-        } else {
-            &mut process.storage.snapshots.disk
-        };
-        let situation = match fault {
-            1 => {
-                self.crash(node);
-                Situation::Crashed
-            }
-            2 => {
-                disk.cut_power_at(operations);
-                process.is_doomed = true;
-                Situation::CrashedWriting
-            }
-            3 => {
-                disk.fail_sync_after(operations);
-                process.is_doomed = true;
-                Situation::FlushFailed
-            }
-            4 => {
-                disk.refuse_writes(true);
-                self.agenda.plan(until, Event::FreeSpace(node));
-                Situation::DiskFull
-            }
-            5 | 6 => {
-                self.nodes[node].isolated_until = until;
-                Situation::Partitioned
-            }
-            7 => {
-                process.is_doomed = true;
-                process.service.shut_down();
-                self.poll(node)?;
-                if let Some(request) = self.requests.values().find(|request| request.node == node) {
-                    return Err(Violation::new(Check::Answers, format!("{request:?} outlasts a shutdown")));
-                }
-                self.crash(node);
-                Situation::DiedAlone
-            }
-            _ => return Ok(()),
-        };
-        self.note(node, Kind::Fault, format_args!("{situation:?}"));
-        self.situations.count(situation);
-        Ok(())
     }
 
     /// Runs until there is no problem.
@@ -107,12 +56,11 @@ impl<W: ServiceWorkload> World<W> {
     }
 
     /// Makes a request until it succeeds.
-    fn retry(&mut self, node: usize, request: impl Fn(&mut Self)) -> Verdict {
+    fn retry(&mut self, request: impl Fn(&mut Self)) -> Verdict {
         self.expect(|world| {
             request(world);
             let tag = world.tags;
             let what = format!("{:?} fails", world.requests[&tag]);
-            world.poll(node)?;
             while world.requests.contains_key(&tag) {
                 world.run_for(5 * MILLISECOND)?;
             }
@@ -121,11 +69,11 @@ impl<W: ServiceWorkload> World<W> {
     }
 
     fn check_removals(&mut self) -> Verdict {
-        (0..self.nodes.len()).try_for_each(|node| {
+        (0..self.cluster.nodes.len()).try_for_each(|node| {
             self.expect(|world| {
                 world.reconcile(node);
-                world.poll(node)?;
-                let process = world.nodes[node].process.as_ref().expect("all have restarted");
+                world.run_for(0)?;
+                let process = world.cluster.process(node).expect("all have restarted");
                 let (groups, files) =
                     (process.service.groups(), process.storage.snapshots.disk.list().unwrap_or_default());
                 let is_left = |group: &GroupId| {
@@ -143,8 +91,9 @@ impl<W: ServiceWorkload> World<W> {
 
     /// The members of the first node's cluster, as a leader with a committed configuration has them.
     fn members(&self, group: GroupId) -> Option<Vec<usize>> {
-        let nodes = self.nodes.iter().filter(|node| node.cluster == self.nodes[0].cluster);
-        let all = nodes.filter_map(|node| Some(node.process.as_ref()?.service.metrics(group)?.status));
+        let nodes =
+            (0..self.members.len()).filter(|node| self.members[*node].cluster == self.members[0].cluster);
+        let all = nodes.filter_map(|node| Some(self.cluster.process(node)?.service.metrics(group)?.status));
         let leader = all
             .filter(|it| it.role.role == RoleKind::Leader && it.configuration_committed)
             .max_by_key(|it| it.role.term)?;
@@ -154,51 +103,52 @@ impl<W: ServiceWorkload> World<W> {
     /// Every member takes commands, and then has them all.
     fn check_service(&mut self) -> Verdict {
         for group in self.groups.clone() {
-            self.retry(0, |world| world.propose(0, group, &[]))?;
+            self.retry(|world| world.propose(0, group, &[]))?;
             self.expect(|world| {
                 Ok(world.members(group).is_none().then(|| format!("{group} has no leader")))
             })?;
             let members = self.members(group).unwrap_or_default();
-            members.iter().try_for_each(|&node| self.retry(node, |world| world.propose(node, group, &[])))?;
-            members.iter().try_for_each(|&node| self.retry(node, |world| world.read(node, group, None)))?;
+            members.iter().try_for_each(|&node| self.retry(|world| world.propose(node, group, &[])))?;
+            members.iter().try_for_each(|&node| self.retry(|world| world.read(node, group, None)))?;
         }
         Ok(())
     }
 
     /// Afterwards no configured address of another member is right.
     fn move_all(&mut self) -> Verdict {
-        for node in 0..self.nodes.len() {
+        for node in 0..self.cluster.nodes.len() {
             self.stop(node);
-            self.nodes[node].moves += 1;
+            self.members[node].moves += 1;
             self.start(node)?;
             self.run_for(700 * MILLISECOND)?;
         }
-        (0..self.nodes.len()).for_each(|node| self.stop(node));
-        (0..self.nodes.len()).try_for_each(|node| self.start(node))?;
+        (0..self.cluster.nodes.len()).for_each(|node| self.stop(node));
+        (0..self.cluster.nodes.len()).try_for_each(|node| self.start(node))?;
         self.check_service()
     }
 
     /// The first member becomes a new cluster, which the last joins with empty disks. One of the others may come back.
     fn lose_majority(&mut self) -> Verdict {
-        self.situations.count(Situation::Outage);
-        (0..self.nodes.len()).for_each(|node| self.stop(node));
-        let (mut config, spare) = (self.settings.host.clone(), self.nodes.len() - 1);
+        self.cluster.situations.count(Situation::Outage);
+        (0..self.cluster.nodes.len()).for_each(|node| self.stop(node));
+        let (mut config, spare) = (self.settings.host.clone(), self.cluster.nodes.len() - 1);
         config.cluster = Settings::new("recovered", id_of(0), []).host.cluster;
         let replicas: Vec<_> = self.groups.iter().map(|group| (*group, id_of(0))).collect();
-        self.nodes[0].disks =
-            Survivor::open(&self.settings.host, PeerId(1), std::mem::take(&mut self.nodes[0].disks))
+        self.cluster.nodes[0].disks =
+            Survivor::open(&self.settings.host, PeerId(1), self.cluster.take_disks(0))
                 .and_then(|mut survivor| survivor.danger_recover(&config, &replicas, Disks::in_memory()))
                 .map_err(|error| {
                     Violation::new(Check::Recovery, format!("the survivor cannot be recovered: {error}"))
                 })?;
         self.refused.retain(|(group, _)| self.groups.contains(group));
         self.ledgers.retain(|group, _| self.groups.contains(group));
-        self.nodes[0].cluster = config.cluster;
-        self.nodes[spare] = Node { starts: self.nodes[spare].starts, ..Node::new(config.cluster) };
+        self.members[0].cluster = config.cluster;
+        (self.members[spare], self.cluster.nodes[spare].disks) =
+            (Member::new(config.cluster), Disks::in_memory());
         // The old cluster would write another history into the ledgers, so it stays without a majority.
         [0, spare].into_iter().chain((spare > 3).then_some(1)).try_for_each(|node| self.start(node))?;
         for group in self.groups.clone() {
-            self.retry(0, |world| {
+            self.retry(|world| {
                 world.change(0, group, Change::AddVoter(id_of(spare), world.address(spare)));
             })?;
         }

@@ -7,10 +7,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::Noted;
 use crate::{
-    choice::{Choice, Pace, Point, Topic},
-    faults::FIRST_FAULT,
+    choice::{Choice, FIRST_FAULT, Pace, Point, Topic, first_wake},
     history::TrueTime,
-    world::first_wake,
 };
 
 /// How long the calm waits of a run are.

@@ -26,7 +26,6 @@
 //! | `picture` | trace lines for the report's timeline |
 
 mod adapter;
-pub(crate) mod agenda;
 mod aimed;
 mod apply;
 mod audit;
@@ -94,18 +93,13 @@ use crate::{
 };
 pub(crate) use clients::FIRST_WAY;
 
-use agenda::Agenda;
+use crate::{agenda::Agenda, choice::first_wake};
 use clients::Clients;
 use deadline::TransferAllowance;
 use event::Event;
 use host::Host;
 use network::Network;
 use tasks::Hosting;
-
-/// When a client first wakes.
-pub(crate) const fn first_wake(client: u32) -> TrueTime {
-    client as TrueTime * 1_000_000
-}
 
 /// The checks that keep state.
 #[derive(Clone, Debug)]

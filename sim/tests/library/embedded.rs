@@ -6,7 +6,7 @@ mod kv;
 
 use std::collections::BTreeMap;
 
-use kotoba_db_cluster::host::{Bytes, Position, SnapshotError, SnapshotReader, StateMachine};
+use kotoba_db_cluster::service::*;
 use kotoba_sim::{
     check::Check,
     choice::Chooser,
@@ -69,4 +69,45 @@ fn a_restore_that_keeps_the_old_state_is_found() {
     let found =
         (0..100).find_map(|seed| run_seed::<ExactlyOnce<Embedded<Tally>>>(seed, Scale::Short).violation);
     assert_eq!(found.map(|violation| violation.check), Some(Check::StateMachineSafety));
+}
+
+/// Issues numbers. Its `apply_batch` acts like a transaction that does not read its own writes.
+#[derive(Clone, Debug, Default)]
+struct Tickets(u64);
+
+impl StateMachine for Tickets {
+    type Query = ();
+    type Reply = u64;
+    type Snapshot = Serialized<u64>;
+
+    fn apply(&mut self, _: Position, _: &Bytes) -> u64 {
+        self.0 += 1;
+        self.0
+    }
+
+    fn apply_batch(&mut self, batch: &[(Position, Bytes)], replies: &mut Vec<u64>) -> Result<(), ApplyError> {
+        self.0 += 1;
+        replies.extend(batch.iter().map(|_| self.0));
+        Ok(())
+    }
+
+    fn query(&self, (): &()) -> u64 {
+        self.0
+    }
+
+    fn snapshot(&self) -> Serialized<u64> {
+        Serialized(self.0)
+    }
+
+    fn restore(&mut self, snapshot: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        deserialize(snapshot).map(|issued| self.0 = issued)
+    }
+}
+
+#[test]
+fn a_plain_machine_whose_batches_differ_from_its_commands_is_found() {
+    let test =
+        kotoba_sim::service::<Tickets>().clients(4, async |client| client.propose("take").await.map(drop));
+    let failure = test.try_run().unwrap_err();
+    assert!(failure.contains("depends on batching"), "{failure}");
 }

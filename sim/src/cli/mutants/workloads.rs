@@ -25,7 +25,9 @@ pub(super) type Share = (Workload, u32);
 
 /// The workloads that run the code of a layer. The first is the default of a recorded seed.
 pub(super) fn shares(layer: Layer) -> &'static [Share] {
-    use MachineName::{Cypher, Embedded, Graph, Hosts, Log, Registers, Services, Transactions, Upgrades};
+    use MachineName::{
+        Applications, Cypher, Embedded, Graph, Hosts, Log, Registers, Services, Transactions, Upgrades,
+    };
     use Workload::{MadsimOneNode, MadsimOperations, MadsimTransactions, MadsimUpgrade, World};
     match layer {
         Layer::Raft | Layer::MultiRaft => {
@@ -38,9 +40,13 @@ pub(super) fn shares(layer: Layer) -> &'static [Share] {
             (MadsimOperations, 35),
             (MadsimTransactions, 10),
         ],
-        Layer::Host => {
-            &[(World(Embedded), 50), (World(Hosts), 15), (World(Services), 20), (MadsimOperations, 15)]
-        }
+        Layer::Host => &[
+            (World(Embedded), 40),
+            (World(Hosts), 10),
+            (World(Services), 20),
+            (World(Applications), 15),
+            (MadsimOperations, 15),
+        ],
         Layer::Placement => &[(World(Upgrades), 40), (MadsimOperations, 40), (MadsimUpgrade, 20)],
         Layer::Graph => &[
             (World(Graph), 8),
