@@ -11,8 +11,11 @@ use std::{
 
 use kotoba_db_cluster::{host::*, service::Settings};
 
-const PAGES: &str =
-    concat!(include_str!("../../../docs/engine/embedding.md"), include_str!("../../../docs/engine/host.md"));
+const PAGES: &str = concat!(
+    include_str!("../../../docs/engine/embedding.md"),
+    include_str!("../../../docs/engine/applications.md"),
+    include_str!("../../../docs/engine/host.md")
+);
 
 #[derive(Clone, Debug, Default)]
 struct Lines(Vec<Bytes>);
@@ -102,9 +105,15 @@ fn recover(old: &Settings, new: &Settings, from: &Path, to: &Path) -> Result<(),
 #[test]
 fn the_pages_show_this_code() {
     let bare = |text: &str| text.replace(|c: char| c.is_whitespace() || "{},;".contains(c), "");
-    let code = bare(concat!(include_str!("guide.rs"), include_str!("../../../examples/queue.rs")));
+    let code = bare(concat!(
+        include_str!("guide.rs"),
+        include_str!("../../../examples/queue.rs"),
+        include_str!("../../../examples/locks/machine.rs"),
+        include_str!("../../../examples/locks/main.rs")
+    ))
+    .replace("pub(crate)", "");
     let blocks: Vec<_> = PAGES.split("```rust").skip(1).collect();
-    assert_eq!(blocks.len(), 4);
+    assert_eq!(blocks.len(), 6);
     for block in blocks {
         assert!(code.contains(&bare(block.split("```").next().unwrap())), "{block}");
     }
