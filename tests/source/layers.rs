@@ -193,7 +193,8 @@ fn a_crate_depends_only_on_what_lies_below_it() {
         let allowed = rows.remove(name).unwrap_or_else(|| panic!("ARCHITECTURE.md has no row for `{name}`"));
         for used in manifest.lines().filter_map(|line| line.strip_prefix("kotoba-")?.split([' ', '.']).next())
         {
-            let used = if used == "db-cluster-proto" { "rpc" } else { used };
+            let used =
+                if used == "db-cluster-proto" { "rpc" } else { used.trim_start_matches("db-cluster-") };
             assert!(allowed.contains(used), "by ARCHITECTURE.md, `{name}` may not use `{used}`");
             assert!(crates[used].1 <= *level, "`{used}` is not below src/{}", GROUPS[*level]);
         }

@@ -86,13 +86,14 @@ fn every_part_runs_within_any_budget() {
         "transactions",
         "cypher",
         "services",
+        "applications",
         "madsim transactions",
         "madsim databases",
         "madsim operations",
     ] {
         assert!(text.contains(&format!("] {part}: passed, seeds 0..1: ")), "{text}");
     }
-    assert!(last_line(&text).starts_with("suite passed: 31 of 31 parts"), "{text}");
+    assert!(last_line(&text).starts_with("suite passed: 33 of 33 parts"), "{text}");
 }
 
 #[test]
