@@ -25,6 +25,9 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// Issues a task that replaces a running group's attachment. The caller reads the result from the task's completion.
     pub fn save_attachment(&mut self, id: GroupId, attachment: Attachment) {
-        self.effects.snapshot_task(id, SnapshotJob::SaveAttachment(attachment));
+        // A write during a removal could run after the deletion of the group's files, and leave the file behind.
+        if !self.registry.removals.contains_key(&id) {
+            self.effects.snapshot_task(id, SnapshotJob::SaveAttachment(attachment));
+        }
     }
 }
