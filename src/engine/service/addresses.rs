@@ -74,12 +74,10 @@ impl AddressBook {
 
     pub(crate) fn merge(&mut self, from: ReplicaId, entries: Vec<(ReplicaId, Address)>) {
         for (id, new) in entries {
-            if self
-                .entries
-                .get(&id)
-                .is_none_or(|old| old.version < new.version || old.version == new.version && id == from)
-            {
-                self.set(id, new);
+            let known = self.entries.get(&id).map(|old| old.version);
+            // A member that has lost its disk counts its boots from one again, so its own word holds whatever its version.
+            if id == from || known < Some(new.version) {
+                self.set(id, Address { version: new.version.max(known.unwrap_or(0)), ..new });
             }
         }
     }

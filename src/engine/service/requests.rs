@@ -215,6 +215,7 @@ impl<M: Application, T> Service<M, T> {
                 (Request::Propose(..) | Request::Change(..), _) if self.executor.is_running(request_tag) => {
                     ServiceError::Unknown
                 }
+                (Request::Read(..), ServiceError::Unknown) => ServiceError::Unavailable,
                 (_, error) if role.is_some() || *error == ServiceError::Unknown => error.clone(),
                 _ => ServiceError::NotHere,
             };
