@@ -25,8 +25,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 async fn start(settings: Settings, start: Start, directory: &Path) -> Result<Server<Store>> {
     let mut config = ServerConfig::new(settings.clone(), directory.join(settings.id.0.to_string()));
     config.on_event = Arc::new(|_| {});
-    // Shards are added while a member is down. `reconcile` says why that is safe.
-    config.settings.danger_found_with_majority = true;
     let server = Server::start(config, start, Store::default()).await?;
     let member = server.clone();
     tokio::spawn(async move {
@@ -40,7 +38,6 @@ async fn start(settings: Settings, start: Start, directory: &Path) -> Result<Ser
     Ok(server)
 }
 
-/// Founding a shard with a majority is safe here: a member that has lost its directory cannot resume the catalogue.
 async fn reconcile(member: &Server<Store>, bootstrap: Start) -> Result<()> {
     let list = member.read("shards".into()).await?.value.unwrap_or_default();
     let shards: Vec<_> =

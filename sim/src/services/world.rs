@@ -65,6 +65,8 @@ pub(super) struct World<W: ServiceWorkload> {
     pub(super) has_stores: bool,
     /// A founder may lose its disks once, so no other is removed: two voters could not readmit one.
     pub(super) may_lose_disk: bool,
+    /// All founders took part in the first group before there was another, so each may found all others with a majority.
+    has_watermarks: bool,
     /// The chance of an operator's turn, in permille.
     operations: u32,
     pub(super) tags: Tag,
@@ -115,6 +117,7 @@ impl<W: ServiceWorkload> World<W> {
             ledgers: [(GroupId(1), Rc::default())].into(),
             has_stores,
             may_lose_disk,
+            has_watermarks: false,
             operations,
             settings,
             tags: 0,
@@ -185,14 +188,16 @@ impl<W: ServiceWorkload> World<W> {
         self.reconcile(node);
     }
 
-    /// Empties a founder's disks, once all founders take part in all groups.
-    fn lose_disk(&mut self, node: usize) {
+    fn are_founders_admitted(&self) -> bool {
         let founders = &self.members[..self.members.len() - 1];
-        let is_safe =
-            founders.iter().all(|member| self.groups.iter().all(|group| member.admitted.contains(group)));
+        founders.iter().all(|member| self.groups.iter().all(|group| member.admitted.contains(group)))
+    }
+
+    /// Empties a founder's disks, once the others can do without it.
+    fn lose_disk(&mut self, node: usize) {
         if self.may_lose_disk
-            && is_safe
-            && node < founders.len()
+            && (self.has_watermarks || self.are_founders_admitted())
+            && node < self.members.len() - 1
             && self.cluster.situations.of(Situation::Wiped) == 0
         {
             self.stop(node);
@@ -255,7 +260,8 @@ impl<W: ServiceWorkload> World<W> {
                 let is_doomed = self.cluster.nodes[node].life.as_ref().is_some_and(|life| life.may_fail);
                 match *event {
                     host::Event::Role(group, report) if report.term > Term(1) => {
-                        _ = self.members[node].admitted.insert(group);
+                        self.members[node].admitted.insert(group);
+                        self.has_watermarks |= self.ledgers.len() == 1 && self.are_founders_admitted();
                     }
                     host::Event::SnapshotInstalled(..) => {
                         self.cluster.situations.count(Situation::SnapshotInstalled);

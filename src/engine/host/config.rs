@@ -43,8 +43,7 @@ pub struct Config {
     pub limits: Limits,
     /// No packet is larger than this, and a command that would not fit into one is refused. At least 1,200. Default: 40 MiB.
     pub packet_bytes: usize,
-    /// Seeds the election timeouts. Any value works: the replica id is mixed in. Give a service a random one at each start, which tells a
-    /// member that has lost its disk from its predecessor.
+    /// Seeds the election timeouts. Any value works: the replica id is mixed in.
     pub seed: u64,
     /// A request that has no result after this time fails. Default: 10 s.
     pub request_timeout: Duration,

@@ -9,8 +9,7 @@ use kotoba_consensus::raft::{
 };
 use kotoba_storage::wal::{Damage, DiskError, OpenError, WriteError};
 
-pub(crate) const REPLACE: &str =
-    "next: remove this member from the group, delete its data, and let it join under a new id";
+pub(crate) const REPLACE: &str = "next: delete this member's data; a service then starts as at first, and any other member must be removed and join under a new id";
 
 /// Why a request failed. Except after [`Unknown`](Self::Unknown), the request had no effect and never will.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -52,6 +52,12 @@ pub trait StateMachine {
         None
     }
 
+    /// The entry up to which a restart must replay the log before the machine can give a snapshot. It is known to be committed.
+    #[doc(hidden)]
+    fn replay_end(&self) -> Option<Index> {
+        None
+    }
+
     /// Applies one or more commands, and pushes one reply for each. Override it to use one storage transaction.
     ///
     /// # Errors

@@ -2,20 +2,24 @@
 //!
 //! - A founder takes part once all other founders have told it that their logs are untouched. Its predecessor can then have neither
 //!   voted nor acknowledged an entry.
+//! - A *watermark* says that in advance, so that later groups can be founded while a member is down. It is the highest group id that
+//!   another member had used when it first answered this directory. The predecessor was gone by then, and has no part in a higher group.
 //! - Otherwise it asks the leader, which commits an entry without it. That entry is the replica's
 //!   [floor](kotoba_consensus::raft::Replica::set_floor).
 //!
 //! The decision is stored before it takes effect. Answers name the asking incarnation, so a delayed one cannot admit a later one.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    format,
     vec::Vec,
 };
 use core::mem;
 
 use kotoba_consensus::raft::{Instant, Replica, Status, Term};
-use kotoba_host::{Event, GroupId, Position, ReplicaId};
-use kotoba_storage::disk::DiskError;
+use kotoba_host::{Event, GroupId, Position, ReplicaId, SnapshotStore, StartError};
+use kotoba_storage::disk::{AppendDisk, DiskError};
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -31,13 +35,22 @@ use crate::{
 pub(crate) const FILE: &str = "admissions";
 /// A founder that cannot wait for all others first listens this many election timeouts for members of an existing group.
 const LISTENING_ELECTIONS: u32 = 2;
+/// A founder that may rely on watermarks first waits this many heartbeats for the other founders.
+const ANSWER_HEARTBEATS: u32 = 2;
 /// A longer wait, in election timeouts, is reported.
 const REPORT_ELECTIONS: u32 = 5;
 
+/// The contents of the file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Stored {
+    /// The decisions. A founder's floor is zero.
+    floors: BTreeMap<GroupId, Position>,
+    watermarks: BTreeMap<ReplicaId, Option<GroupId>>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Admissions {
-    /// The decisions, as the file will have them. A founder's floor is zero.
-    floors: BTreeMap<GroupId, Position>,
+    stored: Stored,
     waiting: BTreeMap<GroupId, Waiting>,
     /// The decisions that are not stored yet, and those of the write in flight.
     decided: BTreeSet<GroupId>,
@@ -54,6 +67,8 @@ struct Waiting {
     since: Instant,
     /// The other founders whose logs are untouched; `None` if the group exists already.
     untouched: Option<BTreeSet<ReplicaId>>,
+    /// The members that last reported other founders or another initial state.
+    conflicts: BTreeSet<ReplicaId>,
     is_reported: bool,
 }
 
@@ -68,8 +83,23 @@ fn genesis(status: &Status) -> u64 {
 }
 
 impl Admissions {
-    pub(crate) fn new(floors: BTreeMap<GroupId, Position>) -> Self {
-        Self { floors, ..Self::default() }
+    /// Reads the file. If a group's log is gone, its floor and all watermarks are deleted first, because they must not admit a new log.
+    pub(crate) fn read<D: AppendDisk>(
+        snapshots: &mut SnapshotStore<D>,
+        groups: &[GroupId],
+    ) -> Result<Self, StartError> {
+        let failed = |error| {
+            StartError::Disk(DiskError::Failed(format!(
+                "snapshots/{FILE}: {error}; next: check the disk, or empty the directory"
+            )))
+        };
+        let mut stored: Stored = files::read(&snapshots.disk, FILE).map_err(failed)?.unwrap_or_default();
+        let lost = stored.floors.extract_if(.., |group, _| groups.binary_search(group).is_err()).count();
+        if lost > 0 || groups.is_empty() && !stored.watermarks.is_empty() {
+            stored.watermarks.clear();
+            snapshots.replace_file(FILE, &files::encode(&stored)).map_err(failed)?;
+        }
+        Ok(Self { stored, ..Self::default() })
     }
 
     /// The floor of a replica that takes part in its group; `None` while it is silent.
@@ -77,25 +107,25 @@ impl Admissions {
         let is_silent = self.waiting.contains_key(&group)
             || self.decided.contains(&group)
             || self.storing.contains(&group);
-        (!is_silent).then(|| self.floors.get(&group).copied().unwrap_or_default())
+        (!is_silent).then(|| self.stored.floors.get(&group).copied().unwrap_or_default())
     }
 
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.waiting.remove(&group);
-        self.writer.is_dirty |= self.floors.remove(&group).is_some();
+        self.writer.is_dirty |= self.stored.floors.remove(&group).is_some();
     }
 
     /// The file's new contents, if a write must begin.
     pub(crate) fn begin_write(&mut self) -> Option<Vec<u8>> {
         self.writer.begin().then(|| {
             self.storing.append(&mut self.decided);
-            files::encode(&self.floors)
+            files::encode(&self.stored)
         })
     }
 
     fn decide(&mut self, group: GroupId, floor: Position) {
         self.waiting.remove(&group);
-        self.floors.insert(group, floor);
+        self.stored.floors.insert(group, floor);
         self.decided.insert(group);
         self.writer.is_dirty = true;
     }
@@ -105,14 +135,15 @@ impl<M: Application, T> Service<M, T> {
     /// Sets the floor of a replica that has just started, before its first input.
     pub(crate) fn begin_admission(&mut self, group: GroupId) {
         let Some(status) = self.host.replica(group).map(Replica::status) else { return };
-        if let Some(&floor) = self.admissions.floors.get(&group) {
+        if let Some(&floor) = self.admissions.stored.floors.get(&group) {
             self.set_floor(group, floor);
         } else if is_untouched(&status) && !mutant!(EmptiedMemberVotes) {
             self.set_floor(group, Replica::SILENT);
             let untouched = status.configuration.is_voter(self.settings.id).then(BTreeSet::new);
-            self.admissions
-                .waiting
-                .insert(group, Waiting { since: self.clock, untouched, is_reported: false });
+            self.admissions.waiting.insert(
+                group,
+                Waiting { since: self.clock, untouched, conflicts: BTreeSet::new(), is_reported: false },
+            );
             self.admissions.due = Some(self.clock);
         }
     }
@@ -138,6 +169,7 @@ impl<M: Application, T> Service<M, T> {
         if self.admissions.due.take_if(|due| *due <= self.clock).is_none() {
             return;
         }
+        self.ask_for_watermarks();
         for group in Vec::from_iter(self.admissions.waiting.keys().copied()) {
             self.admissions.due = Some(self.clock + self.settings.host.timing.heartbeat);
             self.found_if_safe(group);
@@ -148,26 +180,61 @@ impl<M: Application, T> Service<M, T> {
         }
     }
 
+    pub(crate) fn ask_for_watermarks(&mut self) {
+        let is_missing =
+            |id: &ReplicaId| *id != self.settings.id && !self.admissions.stored.watermarks.contains_key(id);
+        for member in self.addresses.members().filter(is_missing) {
+            self.codec.push(member, &Message::AskWatermark(self.incarnation), &[]);
+        }
+    }
+
+    pub(crate) fn on_ask_watermark(&mut self, from: ReplicaId, incarnation: u64) {
+        let is_used =
+            |group: &GroupId| self.host.replica(*group).is_none_or(|it| !is_untouched(&it.status()));
+        let highest = self.host.groups().into_iter().rfind(is_used);
+        let watermark = highest.max(self.host.engine().highest_removed_group());
+        self.codec.push(from, &Message::Watermark(incarnation, watermark), &[]);
+    }
+
+    pub(crate) fn on_watermark(&mut self, from: ReplicaId, incarnation: u64, watermark: Option<GroupId>) {
+        if incarnation == self.incarnation
+            && let Entry::Vacant(entry) = self.admissions.stored.watermarks.entry(from)
+        {
+            entry.insert(watermark);
+            self.admissions.writer.is_dirty = true;
+        }
+    }
+
     fn found_if_safe(&mut self, group: GroupId) {
         let (Some(waiting), Some(own)) = (self.admissions.waiting.get_mut(&group), self.host.replica(group))
         else {
             return;
         };
-        let (founders, election) = (&own.configuration().voters, self.settings.host.timing.election);
-        let waited = self.clock.since(waiting.since);
-        let is_missing = |id: &&ReplicaId| {
-            **id != own.id() && waiting.untouched.as_ref().is_some_and(|it| !it.contains(id))
+        let (founders, timing) = (&own.configuration().voters, self.settings.host.timing);
+        let (watermarks, waited) = (&self.admissions.stored.watermarks, self.clock.since(waiting.since));
+        let others = founders.iter().copied().filter(|id| *id != own.id());
+        let silent = others.filter(|id| waiting.untouched.as_ref().is_none_or(|it| !it.contains(id)));
+        let (vouching, missing): (Vec<_>, Vec<_>) =
+            silent.partition(|id| watermarks.get(id).is_some_and(|highest| *highest < Some(group)));
+        let has_majority = 2 * (vouching.len() + missing.len()) < founders.len();
+        let has_listened = waited >= timing.election * LISTENING_ELECTIONS;
+        let is_safe = match waiting.untouched {
+            _ if !waiting.conflicts.is_empty() || !founders.contains(&own.id()) => false,
+            None => missing.is_empty() && !vouching.is_empty(),
+            Some(_) if founders.len() == 1 => has_listened,
+            Some(_) if !missing.is_empty() => {
+                self.settings.danger_found_with_majority && has_majority && has_listened
+            }
+            // A founder that is up gets the time to report a conflict.
+            Some(_) => vouching.is_empty() || has_majority && waited >= timing.heartbeat * ANSWER_HEARTBEATS,
         };
-        let missing = Vec::from_iter(founders.iter().filter(is_missing).copied());
-        let may_go_alone = missing.is_empty()
-            || self.settings.danger_found_with_majority && 2 * missing.len() < founders.len();
-        let has_all = missing.is_empty() && founders.len() > 1;
-        if waiting.untouched.is_some()
-            && (has_all || may_go_alone && waited >= election * LISTENING_ELECTIONS)
-        {
+        if is_safe {
             self.admissions.decide(group, Position::ZERO);
-        } else if waited >= election * REPORT_ELECTIONS && !mem::replace(&mut waiting.is_reported, true) {
-            self.emit(Event::AwaitingAdmission(group, missing));
+        } else if waited >= timing.election * REPORT_ELECTIONS
+            && !mem::replace(&mut waiting.is_reported, true)
+        {
+            let awaited = waiting.untouched.as_ref().map(|_| [missing, vouching].concat());
+            self.emit(Event::AwaitingAdmission(group, awaited.unwrap_or_default()));
         }
     }
 
@@ -199,13 +266,17 @@ impl<M: Application, T> Service<M, T> {
         let (Some(waiting), Some(own)) = (waiting, self.host.replica(group)) else { return };
         match verdict {
             Verdict::Untouched(theirs) if theirs == genesis(&own.status()) => {
+                waiting.conflicts.remove(&from);
                 waiting.untouched.iter_mut().for_each(|untouched| _ = untouched.insert(from));
                 self.found_if_safe(group);
             }
             Verdict::Untouched(_)
-                if waiting.untouched.is_some() && !mem::replace(&mut waiting.is_reported, true) =>
+                if waiting.untouched.is_some()
+                    && own.configuration().is_voter(from)
+                    && waiting.conflicts.insert(from) =>
             {
-                let reason = alloc::format!(
+                waiting.is_reported = true;
+                let reason = format!(
                     "member {} has other founders or another import; next: empty the directories, and start all alike",
                     from.0
                 );

@@ -25,6 +25,7 @@ mod machine;
 mod member;
 mod protocol;
 mod requests;
+mod round;
 mod serialized;
 #[cfg(feature = "server")]
 mod server;

@@ -369,6 +369,10 @@ impl<M: application::Application> StateMachine for Deduplicated<M> {
         Some(if is_in_rows || mutant!(SessionsNotAwaited) { durable } else { self.attached })
     }
 
+    fn replay_end(&self) -> Option<Index> {
+        Some(self.stored)
+    }
+
     fn conflicts(entry: &Bytes, Question(question): &Self::Query) -> bool {
         match (Entry::parse(entry), question) {
             (Some((_, Entry::Command(.., command))), QuestionKind::Query(query)) => {

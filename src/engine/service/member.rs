@@ -4,7 +4,7 @@ use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet, VecDeque},
     format,
-    string::{String, ToString as _},
+    string::String,
     vec::Vec,
 };
 use core::{fmt, mem, time::Duration};
@@ -12,10 +12,10 @@ use core::{fmt, mem, time::Duration};
 use bytes::Bytes;
 use kotoba_consensus::raft::{Instant, MessageError, Now, Term};
 use kotoba_host::{
-    Action, ApplyCompletion, ApplyTask, BackendStorage, Completion, Disks, Event, GroupConfig, GroupId,
-    GroupMetrics, Host, Index, LogBackend, PacketError, PeerId, ReplicaId, Response, SnapshotStore,
-    SnapshotTask, Start, StartError, Storage, Task,
-    engine::{Attachment, Origin, Outcome, SnapshotJob, SnapshotOutcome},
+    ApplyCompletion, ApplyTask, BackendStorage, Completion, Disks, Event, GroupConfig, GroupId, GroupMetrics,
+    Host, Index, LogBackend, PacketError, PeerId, ReplicaId, Response, SnapshotStore, Start, StartError,
+    Storage, Task,
+    engine::{Attachment, Origin, Outcome, SnapshotOutcome},
 };
 use kotoba_storage::disk::{AppendDisk, DiskError};
 use serde::{Deserialize, Serialize};
@@ -26,8 +26,7 @@ use crate::{
     addresses::{self, AddressBook},
     admission::{self, Admissions},
     application::{Application, Encode},
-    executor::{Executor, HostTag, RequestTag},
-    files,
+    executor::{Executor, HostTag},
     gateway::Gateway,
     group::{Group, attachment},
     machine::QuestionKind,
@@ -36,9 +35,7 @@ use crate::{
 };
 
 /// The group id of tasks and warnings that concern the whole member.
-const NO_GROUP: GroupId = GroupId(0);
-/// So many addresses fit into the smallest packet.
-const ADDRESSES_PER_MESSAGE: usize = 3;
+pub(crate) const NO_GROUP: GroupId = GroupId(0);
 
 /// A membership change or leadership transfer. One that is already in effect succeeds.
 // Variants are part of the wire format: add new ones at the end.
@@ -99,7 +96,7 @@ pub(crate) enum GroupRequest {
 pub struct Service<M: Application, T> {
     pub(crate) settings: Settings,
     pub(crate) host: Host<Deduplicated<M>, HostTag>,
-    origin: Origin,
+    pub(crate) origin: Origin,
     /// Identifies this run of the member. It differs after each restart, and in a copy made by disaster recovery.
     pub(crate) incarnation: u64,
     pub(crate) clock: Instant,
@@ -113,9 +110,9 @@ pub struct Service<M: Application, T> {
     pub(crate) groups: BTreeMap<GroupId, Group>,
     pub(crate) wakeups: BTreeSet<(Instant, GroupId)>,
     /// The attachments of stored groups that are not started yet.
-    attachments: BTreeMap<GroupId, attachment::Stored>,
+    pub(crate) attachments: BTreeMap<GroupId, attachment::Stored>,
     pub(crate) gossip_due: Instant,
-    inbox: VecDeque<(ReplicaId, Message, Bytes)>,
+    pub(crate) inbox: VecDeque<(ReplicaId, Message, Bytes)>,
     /// The requests that add or remove each group.
     pub(crate) lifecycle: BTreeMap<GroupId, (GroupRequest, T)>,
     pub(crate) outputs: VecDeque<Output<M, T>>,
@@ -123,7 +120,7 @@ pub struct Service<M: Application, T> {
     /// The end of the last round has given the host new work.
     pub(crate) has_host_work: bool,
     /// The host has finished its round of polls, so control must return to the caller.
-    is_round_over: bool,
+    pub(crate) is_round_over: bool,
     pub(crate) is_shut_down: bool,
 }
 
@@ -169,7 +166,7 @@ impl<M: Application, T> Service<M, T> {
     ) -> Result<Self, StartError> {
         let (origin @ Origin(_, boot), config, stored) = (snapshots.origin, &settings.host, host.groups());
         let addresses = AddressBook::read(&snapshots.disk);
-        let identity = [config.cluster.0, config.seed, boot.0, now.monotonic.0];
+        let identity = [config.cluster.0, config.seed, snapshots.disk.random_seed(), boot.0, now.monotonic.0];
         let mut service = Self {
             host,
             origin,
@@ -179,7 +176,7 @@ impl<M: Application, T> Service<M, T> {
             executor: Executor::default(),
             codec: Codec::new(config, settings.id),
             addresses: AddressBook::default(),
-            admissions: Self::read_admissions(snapshots, &stored)?,
+            admissions: Admissions::read(snapshots, &stored)?,
             gateway: Gateway::default(),
             groups: BTreeMap::new(),
             wakeups: BTreeSet::new(),
@@ -200,25 +197,6 @@ impl<M: Application, T> Service<M, T> {
         }
         service.addresses.configure(&service.settings, boot.0);
         Ok(service)
-    }
-
-    /// Reads the stored floors. That of a group whose log is gone is deleted first, because it must not admit a new log.
-    fn read_admissions<D: AppendDisk>(
-        snapshots: &mut SnapshotStore<D>,
-        stored: &[GroupId],
-    ) -> Result<Admissions, StartError> {
-        let failed = |error| {
-            let file = admission::FILE;
-            StartError::Disk(DiskError::Failed(format!(
-                "snapshots/{file}: {error}; next: check the disk, or empty the directory"
-            )))
-        };
-        let mut floors: BTreeMap<_, _> =
-            files::read(&snapshots.disk, admission::FILE).map_err(failed)?.unwrap_or_default();
-        if floors.extract_if(.., |group, _| stored.binary_search(group).is_err()).count() > 0 {
-            snapshots.replace_file(admission::FILE, &files::encode(&floors)).map_err(failed)?;
-        }
-        Ok(Admissions::new(floors))
     }
 
     /// Starts this member's replica of a new or stored group. Ends with [`Output::Done`].
@@ -461,138 +439,6 @@ impl<M: Application, T> Service<M, T> {
 
     pub(crate) fn warn_of_file(&mut self, verb: &str, name: &str, error: &DiskError) {
         self.emit(Event::Warning(NO_GROUP, format!("cannot {verb} snapshots/{name}: {error}")));
-    }
-
-    fn handle_messages(&mut self) {
-        while let Some((from, message, body)) = self.inbox.pop_front() {
-            match message {
-                Message::Request(call, group, term, operation) => {
-                    self.execute(RequestTag { requester: from, call, group }, term, operation, &body);
-                }
-                Message::Response(call, outcome) => self.on_attempt_result(call, outcome, &body),
-                Message::Addresses(entries) => self.addresses.merge(from, entries),
-                Message::Status(group, status) => self.on_status(from, group, status),
-                Message::Admit(group, incarnation) => self.on_admit(from, group, incarnation),
-                Message::Verdict(group, incarnation, verdict) => {
-                    self.on_verdict(from, group, incarnation, verdict);
-                }
-                Message::Removed(group, index) => self.on_removed(group, index),
-                Message::ClientAddress(address) => _ = self.gateway.addresses.insert(from, address),
-            }
-        }
-    }
-
-    fn on_action(&mut self, action: Action<Deduplicated<M>, HostTag, PeerId>) {
-        let output = match action {
-            Action::Reply { tag, result } => return self.on_answer(tag, result),
-            Action::Reconfigured { tag, result } => return self.on_changed(tag, result),
-            Action::Send { to, mut packet } => {
-                packet.push(wire::HOST);
-                Output::Send { to: ReplicaId(to.0), packet }
-            }
-            Action::Task(task) => Output::Task(task),
-            Action::Event(event) => {
-                self.on_event(&event);
-                Output::Event(event)
-            }
-        };
-        self.outputs.push_back(output);
-    }
-
-    fn on_event(&mut self, event: &Event) {
-        let (group, result) = match event {
-            Event::Role(group, _) => {
-                self.wakeups.insert((self.clock, *group));
-                // The elections of many groups share one pass over the requests.
-                self.requests.due =
-                    self.requests.due.map(|due| due.min(self.clock + Duration::from_millis(1)));
-                return;
-            }
-            Event::Members(..) => {
-                self.gossip_due = self.clock;
-                return;
-            }
-            Event::GroupAdded(group) => {
-                self.groups.insert(*group, Group::default());
-                self.attachments.remove(group);
-                self.begin_admission(*group);
-                self.visit(*group, None);
-                self.gossip_due = self.clock;
-                (group, Ok(()))
-            }
-            Event::GroupRemoved(group) => {
-                self.groups.remove(group);
-                self.admissions.forget(*group);
-                (group, Ok(()))
-            }
-            // The next start finishes the removal.
-            Event::Failed(group, _)
-                if matches!(self.lifecycle.get(group), Some((GroupRequest::Remove, _))) =>
-            {
-                (group, Err(ServiceError::Unknown))
-            }
-            Event::Failed(group, _) => (group, Err(ServiceError::Refused(event.to_string()))),
-            _ => return,
-        };
-        self.outputs.extend(self.lifecycle.remove(group).map(|(_, tag)| Output::Done { tag, result }));
-    }
-
-    fn end_round(&mut self) {
-        self.is_round_over = true;
-        while let Some(mut task) = self.host.poll_apply() {
-            self.visit(task.group(), Some(task.parts().0));
-            self.outputs.push_back(Output::Apply(task));
-        }
-        while let Some(group) = self.host.engine().next_changed() {
-            self.visit(group, None);
-        }
-        self.wake_groups();
-        self.ask_for_admission();
-        if self.gossip_due <= self.clock {
-            self.gossip();
-        }
-        while let Some((to, packet)) = self.codec.pop() {
-            self.outputs.push_back(Output::Send { to, packet });
-        }
-        let writes = [
-            (addresses::FILE, self.addresses.begin_write()),
-            (admission::FILE, self.admissions.begin_write()),
-        ];
-        for (name, bytes) in writes.into_iter().filter_map(|(name, bytes)| Some((name, bytes?))) {
-            let job = Box::new(SnapshotJob::ReplaceFile(name, bytes));
-            let task = SnapshotTask { origin: self.origin, group: NO_GROUP, job };
-            self.outputs.push_back(Output::Task(Task::Snapshot(task)));
-        }
-    }
-
-    /// Sends the known addresses of all local groups' members to each of those members, and each group's status to its own.
-    fn gossip(&mut self) {
-        self.gossip_due = self.clock + self.settings.host.timing.election;
-        self.addresses.writer.retry();
-        self.admissions.writer.retry();
-        self.serve_all_subscribers();
-        let mut members = BTreeSet::from([self.settings.id]);
-        for group in self.host.groups() {
-            let Some(replica) = self.host.replica(group) else { continue };
-            members.extend(replica.configuration().members());
-            match replica.role().leader {
-                Some(leader) => members.extend([leader]),
-                // Without a leader, the replica's configuration may be stale.
-                None => members.extend(self.settings.addresses.keys()),
-            }
-            // A machine's own storage may have flushed without a new entry.
-            self.visit(group, None);
-            self.send_status(group);
-        }
-        let known = self.addresses.select(members.iter().copied());
-        let addresses = known.chunks(ADDRESSES_PER_MESSAGE).map(|some| Message::Addresses(some.to_vec()));
-        let own = self.gateway.addresses.get(&self.settings.id).cloned();
-        for message in addresses.chain(own.map(Message::ClientAddress)) {
-            members
-                .iter()
-                .filter(|id| **id != self.settings.id)
-                .for_each(|id| self.codec.push(*id, &message, &[]));
-        }
     }
 }
 

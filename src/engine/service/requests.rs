@@ -11,6 +11,7 @@ use alloc::{
 use bytes::Bytes;
 use kotoba_consensus::raft::{Instant, RoleKind, Term};
 use kotoba_host::{GroupId, Index, Position, ReadMode, ReplicaId, Response};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     Change, Export, Output, ReadConsistency, Service, ServiceError,
@@ -107,10 +108,11 @@ impl<Q, T> Default for Requests<Q, T> {
     }
 }
 
-/// A member that has lost its disk counts its starts anew, but gets another floor. So even without a random seed, its requests and its
-/// session are not taken for its predecessor's.
-fn salted(incarnation: u64, floor: Option<Position>) -> u64 {
-    incarnation ^ floor.filter(|_| !mutant!(EmptiedMemberReusesSession)).map_or(0, |floor| floor.index.0)
+/// A member that has lost its disk counts its starts anew, but gets another floor in each group that its predecessor has used. So even
+/// without a random seed, its requests and its sessions are not taken for the predecessor's.
+fn salted(incarnation: u64, group: GroupId, floor: Position) -> u64 {
+    let floor = if mutant!(EmptiedMemberReusesSession) { 0 } else { floor.index.0 };
+    xxh3_64([incarnation, group.0.into(), floor].map(u64::to_le_bytes).as_flattened())
 }
 
 impl<M: Application, T> Service<M, T> {
@@ -192,7 +194,7 @@ impl<M: Application, T> Service<M, T> {
         let (own, config, now) = (self.settings.id, &self.settings.host, self.clock);
         let Some(pending) = self.requests.pending.get_mut(&serial) else { return };
         let (group, floor) = (pending.group, self.admissions.floor(pending.group));
-        let call = CallId { incarnation: salted(self.incarnation, floor), serial };
+        let call = CallId { incarnation: salted(self.incarnation, group, floor.unwrap_or_default()), serial };
         let request_tag = RequestTag { requester: own, call, group };
         let timeout = match pending.request {
             Request::Change(Change::AddVoter(..), _) => config.catch_up_timeout,
@@ -280,7 +282,10 @@ impl<M: Application, T> Service<M, T> {
 
     pub(crate) fn on_attempt_result(&mut self, call: CallId, outcome: AttemptResult, body: &[u8]) {
         let Some(pending) = self.requests.pending.get_mut(&call.serial) else { return };
-        let is_own = call.incarnation == salted(self.incarnation, self.admissions.floor(pending.group));
+        // A silent replica has sent nothing, so the result is its predecessor's.
+        let floor = self.admissions.floor(pending.group);
+        let is_own =
+            floor.is_some_and(|floor| call.incarnation == salted(self.incarnation, pending.group, floor));
         if !is_own && !mutant!(StaleIncarnationReplyAccepted) {
             return;
         }

@@ -66,6 +66,10 @@ pub(crate) enum Message {
     Removed(GroupId, Index),
     /// Where the sender serves clients.
     ClientAddress(String),
+    /// This incarnation asks for the highest group id that the recipient has used.
+    AskWatermark(u64),
+    /// The answer for that incarnation.
+    Watermark(u64, Option<GroupId>),
 }
 
 /// What a member tells a silent replica.
@@ -132,6 +136,8 @@ impl Codec {
             return Err(PacketError::OtherCluster(PeerId(from)));
         } else if ReplicaId(to) != self.own {
             return Err(PacketError::OtherRecipient(PeerId(to)));
+        } else if from == to {
+            return Err(MessageError::Malformed.into());
         }
         let mut messages = Vec::new();
         while !rest.is_empty() {

@@ -18,6 +18,7 @@ impl Replica {
     /// The embedder stores the floor, and sets it before the first input after each start.
     pub fn set_floor(&mut self, now: Now, floor: Position) {
         self.floor = Some(floor);
+        self.follower_reads.restart_ids(floor.index);
         if let Role::Follower(Follower { leader: None, .. }) = self.role {
             self.await_leader(now);
         }

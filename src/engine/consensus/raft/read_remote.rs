@@ -27,7 +27,7 @@ const TIMEOUT_HEARTBEATS: u32 = 2;
 /// A follower's reads that wait for its leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct FollowerReads {
-    /// The number of requests in this incarnation.
+    /// The number of the last request.
     requests: u64,
     /// The leader the reads wait for, and its term.
     leader: Option<(ReplicaId, Term)>,
@@ -50,6 +50,11 @@ struct InFlight {
 impl FollowerReads {
     pub(super) fn count(&self) -> usize {
         self.waiting.len() + self.in_flight.as_ref().map_or(0, |in_flight| in_flight.reads.len())
+    }
+
+    /// A replica that has lost its disk repeats its predecessor's boot epochs, but has another floor.
+    pub(super) fn restart_ids(&mut self, floor: Index) {
+        self.requests = floor.0.rotate_left(32);
     }
 
     /// Whether no read is pending.
@@ -92,7 +97,7 @@ impl Replica {
         if state.waiting.is_empty() || state.in_flight.is_some() {
             return;
         }
-        state.requests += 1;
+        state.requests = state.requests.wrapping_add(1);
         let id = ReadIndexId { boot: self.settings.boot, number: state.requests };
         let request = ReadIndex { id, mode: state.mode };
         let reads = core::mem::take(&mut state.waiting);

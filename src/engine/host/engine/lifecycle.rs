@@ -81,6 +81,13 @@ impl<M: StateMachine, T> Engine<M, T> {
         all.into_iter().filter(|id| !self.registry.removals.contains_key(id)).collect()
     }
 
+    /// The highest id of a group that is removed or being removed.
+    #[must_use]
+    pub fn highest_removed_group(&self) -> Option<GroupId> {
+        let removed = self.registry.tombstones.iter().map(|tombstone| tombstone.group);
+        removed.chain(self.registry.removals.keys().copied()).max()
+    }
+
     pub(crate) fn add_group(
         &mut self,
         mut group: GroupConfig<M>,
@@ -159,14 +166,11 @@ impl<M: StateMachine, T> Engine<M, T> {
             )?;
         warnings.into_iter().for_each(|warning| self.effects.warn(id, warning));
         let (settings, routes) = (self.settings(&group, seed), group.routes.clone().unwrap_or_default());
-        let result = self.replicas.recover(
-            now,
-            id,
-            settings,
-            StoredReplica { log, repairable, applied, commit: None },
-            routes,
-        );
+        let commit = group.machine.as_ref().and_then(M::replay_end);
+        let stored = StoredReplica { log, repairable, applied, commit };
+        let result = self.replicas.recover(now, id, settings, stored, routes);
         let Some(own) = self.node().replica(id) else { return result };
+        let commit = own.commit();
         if let count @ 1.. = own.lacking().count() {
             self.effects.event(Event::Repairing(id, count));
         }
@@ -180,6 +184,10 @@ impl<M: StateMachine, T> Engine<M, T> {
             snapshots,
             configurations(log).flat_map(Configuration::members).collect(),
         );
+        // The replay cannot wait for a quorum, which may itself wait for this replica's snapshot.
+        if commit > applied.index {
+            self.replicas.apply_through(id, commit);
+        }
         result.inspect(|()| self.collect_garbage(id))
     }
 

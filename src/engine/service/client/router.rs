@@ -12,6 +12,8 @@ use crate::{
 
 /// The election timeout to assume before a member has told its own.
 const FIRST_ELECTION: Duration = Duration::from_millis(600);
+/// No member can have a longer one.
+const ELECTION_MS_MAX: u64 = 3_600_000;
 /// An attempt may take this many election timeouts, which is longer than a member holds a subscriber. Each round of all members adds as
 /// many, for slow commands.
 const ATTEMPT_ELECTIONS: u32 = 3;
@@ -156,7 +158,7 @@ impl Router {
         if *self.cluster.get_or_insert(topology.cluster) != topology.cluster {
             return;
         }
-        self.election = Duration::from_millis(topology.election_ms);
+        self.election = Duration::from_millis(topology.election_ms.clamp(1, ELECTION_MS_MAX));
         let preferred = topology.leader.filter(|_| has_succeeded).or(self.preferred().map(str::to_owned));
         if has_succeeded {
             self.addresses.clear();

@@ -136,6 +136,7 @@ impl EngineState {
         let mut state = Self { applied, header, ..Self::default() };
         timers.into_iter().for_each(|(id, deadline_ms)| state.timers.set(id, deadline_ms));
         (0..sessions).try_for_each(|_| state.sessions.insert_record(&next()?))?;
+        state.sessions.validate(applied, header.clock.now_ms)?;
         Ok(state)
     }
 
@@ -157,6 +158,7 @@ impl EngineState {
                 _ => return Err(format!("the key {key:?} is not the engine's")),
             }
         }
+        state.sessions.validate(state.applied, state.header.clock.now_ms)?;
         (state.sessions.changed, state.timers.changed) = (Changed(Some([].into())), Changed(Some([].into())));
         Ok(state)
     }

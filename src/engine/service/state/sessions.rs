@@ -188,10 +188,26 @@ impl SessionTable {
         self.sessions.iter()
     }
 
+    /// Checks sessions that were read against the state's index and time.
+    pub(super) fn validate(&self, applied: Index, now_ms: u64) -> Result<(), String> {
+        let is_past = |session: &Arc<Session>| session.used <= applied && session.used_ms <= Some(now_ms);
+        if self.sessions.values().all(is_past) {
+            Ok(())
+        } else {
+            Err("a session is newer than its state".into())
+        }
+    }
+
     /// Adds the session of a [`Session::record`].
     pub(super) fn insert_record(&mut self, record: &[u8]) -> Result<(), String> {
         let (key, used, used_ms, watermark, outcomes): (Vec<u8>, _, Option<u64>, _, Vec<_>) = decode(record)?;
         let (key, mut window) = (Bytes::from(key), RequestWindow::new(watermark));
+        let is_new = !self.sessions.contains_key(&key)
+            && !self.active.contains_key(&used)
+            && !self.expired.contains_key(&used);
+        if !is_new || !outcomes.is_sorted_by(|(earlier, _), (later, _)| earlier < later) {
+            return Err("a session or one of its requests is stored twice".into());
+        }
         outcomes.into_iter().for_each(|(sequence, outcome)| window.insert(sequence, outcome));
         if used_ms.is_some() { &mut self.active } else { &mut self.expired }.insert(used, key.clone());
         self.closed.extend(used_ms.filter(|_| watermark == u64::MAX).map(|_| used));

@@ -210,3 +210,45 @@ fn a_stored_machine_restarts_with_its_sessions_and_is_never_copied() {
     assert_eq!(propose(&mut cluster, 2, 100), Ok(100));
     assert_eq!((cluster.read(1), COPIES.get()), (Ok(100), 0));
 }
+
+const SECOND: GroupId = GroupId(2);
+
+fn add_second(cluster: &mut Cluster<Counter>, at: usize) {
+    let start = Start::Bootstrap((0..3).map(id).collect());
+    cluster.call(at, |service, tag| service.add_group(SECOND, start, Counter::default(), tag)).unwrap();
+}
+
+/// Members 0 and 1 found a second group and write to it, while member 2 is down.
+fn with_second_group() -> Cluster<Counter> {
+    let mut cluster = Cluster::<Counter>::new(|_| {});
+    cluster.nodes[2].is_down = true;
+    (0..2).for_each(|at| add_second(&mut cluster, at));
+    assert_eq!(cluster.call(0, |service, tag| service.propose(SECOND, ADD, tag)), Ok(1));
+    cluster
+}
+
+#[test]
+fn a_further_group_needs_only_a_majority_of_its_founders() {
+    let mut cluster = with_second_group();
+    cluster.nodes[0].is_down = true;
+    cluster.restart(2, Counter::default());
+    add_second(&mut cluster, 2);
+    assert_eq!(cluster.call(2, |service, tag| service.read(SECOND, (), tag)), Ok(1));
+}
+
+#[test]
+fn an_emptied_member_does_not_found_a_further_group_again() {
+    for is_removed in [false, true] {
+        let mut cluster = with_second_group();
+        cluster.nodes[2].is_down = false;
+        if is_removed {
+            cluster.call(0, |service, tag| service.remove_group(SECOND, tag)).unwrap();
+        }
+        cluster.nodes[1] = cluster.open(1, Disks::in_memory(), Counter::default());
+        cluster.run(10);
+        cluster.nodes[0].is_down = true;
+        (1..3).for_each(|at| add_second(&mut cluster, at));
+        let read = cluster.call(2, |service, tag| service.read(SECOND, (), tag));
+        assert_eq!(read, Err(ServiceError::Unavailable));
+    }
+}

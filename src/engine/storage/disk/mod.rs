@@ -151,4 +151,9 @@ pub trait AppendDisk: Disk {
     /// # Errors
     /// If the disk fails or is full; some of the bytes may then be written.
     fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError>;
+
+    /// A random number, which tells a service's member from its predecessor on a lost disk. A simulated disk keeps the default of zero.
+    fn random_seed(&self) -> u64 {
+        0
+    }
 }

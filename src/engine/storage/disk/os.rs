@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{
     collections::BTreeMap,
+    hash::BuildHasher as _,
     io::{self, ErrorKind},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -186,6 +187,11 @@ impl AppendDisk for OsDisk {
     fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         self.check_free_space(bytes.len() as u64)?;
         self.write_at(name, self.length(name)?, bytes)
+    }
+
+    #[expect(clippy::disallowed_types, reason = "the standard library's only source of randomness")]
+    fn random_seed(&self) -> u64 {
+        std::hash::RandomState::new().hash_one(())
     }
 }
 
