@@ -18,6 +18,7 @@
 //! | [`temporal_text`] | temporal parsers and arithmetic | round trips and algebraic laws |
 //! | [`import_read`] | the readers of `import` | `export`, other encodings, graphs with known contents |
 //! | [`txn_decode`] | transaction messages between nodes | encoding again, other page sizes, other replicas |
+//! | [`service_decode`] | a service's packets, client protocol, entries, snapshots and files | no harm from a client |
 
 #[cfg(feature = "bolt_talk")]
 pub mod bolt_talk;
@@ -30,7 +31,12 @@ mod choices;
 pub mod cypher_run;
 #[cfg(feature = "graph_ops")]
 pub mod graph_ops;
-#[cfg(any(feature = "cypher_run", feature = "import_read", feature = "txn_decode"))]
+#[cfg(any(
+    feature = "cypher_run",
+    feature = "import_read",
+    feature = "service_decode",
+    feature = "txn_decode"
+))]
 mod heap;
 #[cfg(feature = "import_read")]
 pub mod import_read;
@@ -40,6 +46,8 @@ mod mutation;
 pub mod raft_step;
 mod rng;
 pub mod seeds;
+#[cfg(feature = "service_decode")]
+pub mod service_decode;
 mod situations;
 #[cfg(feature = "temporal_text")]
 pub mod temporal_text;
@@ -125,6 +133,13 @@ pub const TARGETS: &[Target] = &[
     },
     #[cfg(feature = "txn_decode")]
     Target { name: "txn_decode", run: txn_decode::run, situations: txn_decode::SITUATIONS, bytes_max: 4096 },
+    #[cfg(feature = "service_decode")]
+    Target {
+        name: "service_decode",
+        run: service_decode::run,
+        situations: service_decode::SITUATIONS,
+        bytes_max: 1024,
+    },
 ];
 
 #[cfg(test)]

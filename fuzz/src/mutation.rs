@@ -34,6 +34,7 @@ mutation_tests! {
     graph_ops if "graph_ops": 1_000,
     import_read if "import_read": 200,
     raft_step if "raft_step": 1_000,
+    service_decode if "service_decode": 200,
     temporal_text if "temporal_text": 1_000,
     txn_decode if "txn_decode": 600,
     wal_recover if "wal_recover": 800,
