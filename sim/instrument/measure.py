@@ -222,8 +222,8 @@ def harmless_keys() -> set[str]:
     return {line.split("\t")[0] for line in HARMLESS.read_text().splitlines()}
 
 
-def hunt_one(mutant: Mutant, first_seed: int, cpu_seconds: int, is_guided: bool = False) -> tuple[bool, str]:
-    options = f"{mutant.site.scope.hunt} --seeds {first_seed}..{first_seed + 10**6} --cpu-seconds {cpu_seconds} --no-shrink{' --guided' * is_guided}"
+def hunt_one(mutant: Mutant, first_seed: int, cpu_seconds: int) -> tuple[bool, str]:
+    options = f"{mutant.site.scope.hunt} --seeds {first_seed}..{first_seed + 10**6} --cpu-seconds {cpu_seconds} --no-shrink"
     run = simulate(f"mutants --only {mutant.id} {options}", 2 * cpu_seconds)
     if run.returncode < 0:
         # A loop is stopped only at twice the budget.
@@ -238,7 +238,7 @@ def hunt_one(mutant: Mutant, first_seed: int, cpu_seconds: int, is_guided: bool 
     return row["cpu_seconds"] <= cpu_seconds, f"{row['check']} after {row['cpu_seconds']:.1f} s, seed {row['seed']} of {row['workload']}"
 
 
-def hunt(mutants: list[Mutant], first_seed: int, cpu_seconds: int, is_guided: bool) -> int:
+def hunt(mutants: list[Mutant], first_seed: int, cpu_seconds: int) -> int:
     # A crash counts as found, so none may happen without a mutant.
     for _, options in WORKLOADS:
         if (control := simulate(f"run --seeds {first_seed} {options}")).returncode != 0:
@@ -246,7 +246,7 @@ def hunt(mutants: list[Mutant], first_seed: int, cpu_seconds: int, is_guided: bo
     found = 0
     pool = ThreadPoolExecutor(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count())
     try:
-        results = pool.map(lambda it: hunt_one(it, first_seed, cpu_seconds, is_guided), mutants)
+        results = pool.map(lambda it: hunt_one(it, first_seed, cpu_seconds), mutants)
         for mutant, (is_found, result) in zip(mutants, results, strict=True):
             found += is_found
             print(f"{mutant}\t{result}", flush=True)
@@ -264,7 +264,6 @@ def main() -> int:
     parser.add_argument("--scale", type=float, default=1, help="guards: multiplies the number of runs")
     parser.add_argument("--cpu-seconds", type=int, default=60, help="hunt: for each mutant")
     parser.add_argument("--only", type=lambda text: text.split(","), help="hunt: these keys of the sample")
-    parser.add_argument("--guided", action="store_true", help="hunt: by guided search")
     options = parser.parse_args()
     if (options.seed is None) != (options.command == "guards"):
         parser.error("`sample` and `hunt` take a seed, and `guards` takes none")
@@ -282,7 +281,7 @@ def main() -> int:
         parser.error(f"sample {options.seed} has no mutant {', '.join(sorted(unknown))}")
     build()
     hunted = [mutant for mutant in mutants if (mutant.key in options.only if options.only else mutant.key not in harmless)]
-    return hunt(hunted, options.first_seed, options.cpu_seconds, options.guided)
+    return hunt(hunted, options.first_seed, options.cpu_seconds)
 
 
 if __name__ == "__main__":

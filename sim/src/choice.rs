@@ -21,12 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use kotoba_base::InsertAll as _;
 
-#[cfg(all(feature = "database", not(madsim)))]
-pub(crate) use self::seeded::Mutation;
-#[cfg(feature = "database")]
-pub(crate) use self::seeded::Mutations;
 pub use self::seeded::Seeded;
-use crate::{feedback, history::TrueTime};
+use crate::history::TrueTime;
 
 macro_rules! topics {
     ($($pace:ident { $($(#[$doc:meta])* $name:ident,)* })*) => {
@@ -291,7 +287,6 @@ impl Chooser {
     pub fn now(&mut self, now: TrueTime) {
         self.moment = u32::try_from(now / MOMENT_NANOS).unwrap_or(u32::MAX);
         self.source.now(now);
-        feedback::set_time(now);
     }
 
     /// Advances the fault counter when a fault is due.

@@ -7,7 +7,6 @@ mod coverage;
 mod engines;
 mod failure;
 mod files;
-mod guide;
 mod hash;
 mod machines;
 mod mutants;

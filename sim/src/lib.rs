@@ -14,10 +14,10 @@ pub mod choice;
 #[cfg(not(madsim))]
 mod cluster;
 pub mod difference;
-mod feedback;
 pub mod history;
 #[cfg_attr(not(feature = "database"), allow(unreachable_pub, reason = "the runner exports it"))]
 mod outcome;
+mod refinement;
 #[cfg(not(madsim))]
 mod service;
 pub mod shrink;

@@ -98,6 +98,8 @@ pub struct NetworkFaults {
     pub lost_answers: u32,
     /// Chance that a connection is reported as closed while it carries a rejection, or while a follower's replies are lost.
     pub closings: u32,
+    /// Chance that a message, or a copy, is held until its receiver waits for one of its kind again.
+    pub holds: u32,
     /// The capacity of a link in messages. Further ones are dropped.
     pub queue_max: u32,
     /// The loss rate of entries and snapshot chunks, in parts per million. It is never drawn: see [`FailureRate`].
@@ -350,6 +352,7 @@ impl Profile {
                 partitions: small(pick(&[0, 0, 10, 30])),
                 lost_answers: small(pick(&[0, 0, 3, 10])),
                 closings: 0,
+                holds: 0,
                 queue_max: small(pick(&[4_096, 4_096, 64, 4])),
                 failed_replication: 0,
             },

@@ -9,12 +9,6 @@ pub(crate) struct Sides {
     sides: Vec<u32>,
 }
 
-impl Sides {
-    pub(crate) const fn count(&self) -> usize {
-        self.sides.len()
-    }
-}
-
 #[cfg(kotoba_mutants)]
 impl Sides {
     /// The sides that this process has reached so far.

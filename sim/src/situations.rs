@@ -314,7 +314,6 @@ impl Situations {
     /// Counts one occurrence.
     pub fn count(&mut self, situation: Situation) {
         self.0[situation as usize] += 1;
-        crate::feedback::visit(situation as u64);
     }
 
     pub(crate) fn note(&mut self, probe: Probe) {

@@ -1,33 +1,9 @@
-//! Checks that membership changes one step at a time. A leader appends a change only after the previous one and an entry of its own term
-//! are committed (Raft thesis, section 4.1; Ongaro, raft-dev, 10 July 2015). Otherwise two leaders' quorums may be disjoint, although those
-//! of consecutive configurations intersect. A new voter must also have been a learner (thesis, section 4.2.1), and no change may leave too
-//! few reachable voters.
+//! Checks that a change of members keeps the group available: a new voter has been a learner (Raft thesis, section 4.2.1), and enough
+//! voters are reachable.
 
-use kotoba_db_cluster::raft::{Configuration, GroupId, Index, ReplicaId, Term};
+use kotoba_db_cluster::raft::{Configuration, GroupId, ReplicaId};
 
 use super::{Check, Verdict, Violation};
-
-/// Checks a leader of `term` that appended a change after the configuration at `before`. Its commit index is `commit`, an entry of
-/// `committed_term`.
-///
-/// # Errors
-/// If it should have refused.
-pub fn appended(
-    group: GroupId,
-    (leader, term): (ReplicaId, Term),
-    before: Index,
-    (commit, committed_term): (Index, Option<Term>),
-) -> Verdict {
-    let what = if before > commit {
-        format!("the change at {before} is not committed")
-    } else if committed_term != Some(term) {
-        "nothing of its own term is committed".to_owned()
-    } else {
-        return Ok(());
-    };
-    let message = format!("{group}: {leader} changes members in {term}, although {what} (commit {commit})");
-    Err(Violation::new(Check::MemberChanges, message))
-}
 
 /// Checks a configuration with new voters that a leader appended. `holds` tells which replicas have the group's first entry.
 ///

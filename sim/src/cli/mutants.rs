@@ -48,9 +48,6 @@ pub(super) struct Arguments {
     /// Succeed although up to this many bugs are not found.
     #[arg(long, value_name = "BUGS", default_value_t = 0)]
     allow_survivors: usize,
-    /// Guide each search, like `run --guided`.
-    #[arg(long, conflicts_with = "recorded")]
-    guided: bool,
     /// Do not shrink failing runs.
     #[arg(long)]
     no_shrink: bool,

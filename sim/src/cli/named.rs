@@ -7,7 +7,7 @@ use super::{
     recording::Recording, run, subject::Subject, whole,
 };
 use crate::{
-    choice::{FuzzBytes, Recorded, Schedule, Source},
+    choice::{FuzzBytes, Recorded, Schedule, Seeded, Source},
     fuzzed::{self, Replicated},
     madsim::{launch::Build, outcome::Outcome},
 };
@@ -127,10 +127,6 @@ impl Run {
             return Err(CommandError::Usage(error));
         }
         let subject = said.or(file);
-        if subject.mutations.is_some() && !matches!(choices, Choices::Seed(_)) {
-            let error = format!("{name} holds choices, and mutations apply to a seed; next: leave them out");
-            return Err(CommandError::Usage(error));
-        }
         Ok(Self { name, cause: None, subject, said, choices })
     }
 
@@ -145,7 +141,7 @@ impl Run {
     /// Its choices in the world.
     pub(super) fn source(&self) -> Box<dyn Source> {
         match &self.choices {
-            Choices::Seed(seed) => Box::new(self.subject.source(*seed)),
+            Choices::Seed(seed) => Box::new(Seeded::new(*seed)),
             Choices::Schedule { schedule, .. } => Box::new(Recorded::new(schedule)),
             Choices::Bytes(bytes) => Box::new(bytes.clone()),
         }
@@ -194,7 +190,7 @@ impl Run {
 
     /// The same with other choices, and with a seed where the whole program needs one.
     pub(super) fn with_choices(&self, schedule: Schedule, seed: Option<u64>) -> Recording {
-        let subject = Subject { mutations: None, ..self.subject.clone() };
+        let subject = self.subject.clone();
         Recording { subject, seed, choices: Some(schedule.choices), ..Recording::default() }
     }
 

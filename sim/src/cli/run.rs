@@ -16,7 +16,6 @@ use super::{
     coverage,
     engines::Engine,
     failure::{self, Failure},
-    guide::{Candidate, Guide},
     output::{self, Format},
     program,
     progress::Progress,
@@ -24,8 +23,7 @@ use super::{
     whole,
 };
 use crate::{
-    choice::Source,
-    feedback,
+    choice::{Seeded, Source},
     madsim::{launch::Build, outcome::Outcome},
     runner::cpu_time,
     sites::Sides,
@@ -47,9 +45,6 @@ pub(super) struct Arguments {
     /// Run each seed this often and count the fastest, to measure speed on a busy machine.
     #[arg(long, value_name = "RUNS", default_value = "1")]
     fastest_of: NonZeroUsize,
-    /// Guide the search: in place of every other seed, mutate a run that has reached a new pair of states.
-    #[arg(long, conflicts_with = "mutations")]
-    guided: bool,
     /// Fail unless these situations or faults are met, however few seeds run.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     require: Vec<String>,
@@ -70,9 +65,6 @@ pub(super) struct Report {
     events: u64,
     faults: BTreeMap<String, u64>,
     situations: BTreeMap<String, u64>,
-    /// The pairs of states that a guided search has seen.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pairs: Option<usize>,
     #[serde(flatten)]
     sides: Sides,
 }
@@ -108,11 +100,11 @@ pub(super) fn simulate(arguments: &Arguments, budget: Option<Budget>) -> Result<
         Engine::World => subject.begin()?,
         Engine::Madsim => drop(whole::engine(subject, Build::Release)?),
     }
-    let run_seed = |subject: &Subject, seed| match engine {
+    let run_seed = |seed| match engine {
         Engine::Madsim => whole::engine(subject, Build::Release)?.run(seed).map_err(CommandError::new),
         Engine::World => {
             let runs = (0..arguments.fastest_of.get())
-                .map(|_| Outcome { seed, ..outcome_in_world(subject, Box::new(subject.source(seed))) });
+                .map(|_| Outcome { seed, ..outcome_in_world(subject, Box::new(Seeded::new(seed))) });
             let fastest = runs.min_by(|one, other| one.cpu_seconds.total_cmp(&other.cpu_seconds));
             Ok(fastest.expect("there is at least one run"))
         }
@@ -125,27 +117,16 @@ pub(super) fn simulate(arguments: &Arguments, budget: Option<Budget>) -> Result<
             || (stops_early && locked(&tally).report.failures.len() >= FAILURES_MAX)
     };
     let pending = Mutex::new(seeds.clone().take_while(|seed| *seed == seeds.start || !is_over()));
-    let guide = Mutex::new(Guide::default());
     let work = || loop {
         let Some(seed) = locked(&pending).next() else { return Ok(()) };
-        if !arguments.guided {
-            let outcome = run_seed(subject, seed)?;
-            locked(&tally).add(subject, outcome);
-            continue;
-        }
-        let candidate = locked(&guide).choose(seed);
-        let Candidate { seed, mutations } = candidate.clone();
-        let subject = Subject { mutations, ..subject.clone() };
-        let (outcome, feedback) = feedback::record(|| run_seed(&subject, seed));
-        locked(&guide).learn(&candidate, &feedback);
-        locked(&tally).add(&subject, outcome?);
+        let outcome = run_seed(seed)?;
+        locked(&tally).add(subject, outcome);
     };
     std::thread::scope(|scope| -> Result<(), CommandError> {
         let workers: Vec<_> = (0..arguments.jobs()).map(|_| scope.spawn(work)).collect();
         workers.into_iter().try_for_each(|worker| worker.join().expect("panics of a run are caught"))
     })?;
-    let report = tally.into_inner().unwrap_or_else(PoisonError::into_inner).concluded();
-    Ok(Report { pairs: arguments.guided.then(|| locked(&guide).pairs()), ..report })
+    Ok(tally.into_inner().unwrap_or_else(PoisonError::into_inner).concluded())
 }
 
 fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -208,7 +189,6 @@ impl Arguments {
             subject,
             jobs,
             fastest_of: NonZeroUsize::MIN,
-            guided: false,
             require: Vec::new(),
             output: Format::Table,
         }
@@ -232,8 +212,6 @@ impl<'a> Tally<'a> {
     fn new(arguments: &'a Arguments, engine: Engine, progress: Progress) -> Self {
         let mut expected: BTreeMap<&str, u64> =
             coverage::thresholds(&arguments.subject, engine).into_iter().insert_all();
-        // Only every other run is a fresh seed.
-        expected.values_mut().filter(|_| arguments.guided).for_each(|seeds| *seeds *= 2);
         expected.extend(arguments.require.iter().map(|name| (name.as_str(), 0)));
         Self { engine, expected, report: Report::default(), progress }
     }
@@ -299,7 +277,6 @@ fn print(report: &Report, format: Format) -> Result<(), CommandError> {
         lines.extend(met.map(|(name, count)| format!("  {count:>12}  {name}")));
         lines.push(String::new());
     }
-    lines.extend(report.pairs.map(|pairs| format!("{pairs} pairs of states")));
     let uncovered = if report.never_met.is_empty() { "" } else { ", but expected situations were never met" };
     lines.extend([
         format!(

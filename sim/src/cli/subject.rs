@@ -10,7 +10,6 @@ use super::{
     mutants, program,
 };
 use crate::{
-    choice::{Mutations, Seeded},
     profile::{Clocks, FailureRate, Scale, Setup},
     runner,
 };
@@ -55,10 +54,6 @@ pub(super) struct Subject {
     #[arg(long, value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) clocks: Option<Clocks>,
-    /// Changes to a seed's choices, as a failure of a guided search prints them.
-    #[arg(long, value_name = "LIST")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) mutations: Option<Mutations>,
     /// Put a known bug into the engine (with --engine world this needs a build with `--cfg kotoba_mutants`).
     #[arg(long)]
     // Another program, not another run.
@@ -121,11 +116,6 @@ impl Subject {
         }
     }
 
-    /// The choices of a seed.
-    pub(super) fn source(&self, seed: u64) -> Seeded {
-        Seeded::mutated(seed, self.mutations.clone().unwrap_or_default())
-    }
-
     /// Must be called before this process's first run of the fast engine.
     pub(super) fn begin(&self) -> Result<(), CommandError> {
         runner::silence_panics();
@@ -145,7 +135,6 @@ impl Subject {
             databases: self.databases || file.databases,
             failure_rate: self.failure_rate.or(file.failure_rate),
             clocks: self.clocks.or(file.clocks),
-            mutations: self.mutations.clone().or_else(|| file.mutations.clone()),
             mutant: self.mutant.clone(),
         }
     }
@@ -171,7 +160,6 @@ impl Subject {
                 " --clocks ",
                 self.clocks.and_then(|clocks| Some(clocks.to_possible_value()?.get_name().to_owned())),
             ),
-            (" --mutations ", self.mutations.as_ref().map(Mutations::to_string)),
             (" --mutant ", self.mutant.clone()),
         ];
         let said = options.into_iter().filter_map(|(option, value)| Some(format!("{option}{}", value?)));

@@ -21,7 +21,6 @@ pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandE
     let engine = if subject.one_node { engine.on_one_node() } else { engine };
     let engine = if subject.databases { engine.with_databases() } else { engine };
     let engine = if subject.upgrade { engine.with_upgrade() } else { engine };
-    let engine = subject.mutations.iter().fold(engine, Engine::with_mutations);
     Ok(if subject.has_transactions() { engine.with_transactions() } else { engine })
 }
 

@@ -144,6 +144,7 @@ impl<P: Process, E> Cluster<P, E> {
     pub(crate) fn wipe(&mut self, node: usize) {
         self.note(node, Kind::Fault, format_args!("loses its disks"));
         (self.nodes[node].disks, self.nodes[node].wiped_at) = (Disks::in_memory(), self.now);
+        self.refinement.wipe(id_of(node));
         self.agenda.plan(self.now, Event::Start(node));
         self.situations.count(Situation::Wiped);
     }

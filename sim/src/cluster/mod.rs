@@ -20,6 +20,7 @@ use crate::{
     choice::{Chooser, Topic},
     history::{TrueTime, nanos},
     outcome::{Outcome, Reading},
+    refinement::Refinement,
     situations::Situations,
     trace::{Kind, Trace},
 };
@@ -144,6 +145,7 @@ pub(crate) struct Cluster<P: Process, E> {
     pub(crate) situations: Situations,
     pub(crate) now: TrueTime,
     pub(crate) nodes: Vec<Node<P>>,
+    pub(crate) refinement: Refinement,
     trouble: Trouble,
     agenda: Agenda<Event<P::Task, E>>,
     /// The nodes that have something new.
@@ -165,7 +167,8 @@ impl<P: Process, E> Cluster<P, E> {
             wiped_at: 0,
         };
         let (nodes, situations) = ((0..nodes).map(node).collect(), Situations::default());
-        Self { choices, trace, situations, now: 0, nodes, trouble, agenda, awake: BTreeSet::new(), polls: 0 }
+        let (refinement, awake) = Default::default();
+        Self { choices, trace, situations, now: 0, nodes, refinement, trouble, agenda, awake, polls: 0 }
     }
 
     pub(crate) fn finish(self, violation: Option<Violation>) -> Reading {
@@ -246,7 +249,9 @@ impl<P: Process, E> Cluster<P, E> {
     pub(crate) fn next(&mut self, until: TrueTime) -> Result<Option<Happening<P::Output, E>>, Violation> {
         loop {
             while let Some(&node) = self.awake.first() {
-                if let Some(happening) = self.poll(node)? {
+                let happening = self.poll(node)?;
+                self.refinement.check(false)?;
+                if let Some(happening) = happening {
                     return Ok(Some(happening));
                 }
                 self.awake.remove(&node);

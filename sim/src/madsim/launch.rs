@@ -24,8 +24,7 @@ use super::{
 };
 use crate::{
     check::{Check, Violation},
-    choice::{Mutations, Schedule},
-    feedback,
+    choice::Schedule,
     profile::{Scale, Setup},
     sites::Sides,
 };
@@ -301,12 +300,6 @@ impl Engine {
         self
     }
 
-    /// Redraws some of each seed's choices.
-    pub(crate) fn with_mutations(mut self, mutations: &Mutations) -> Self {
-        self.options.push(format!("--mutations={mutations}"));
-        self
-    }
-
     /// Runs in three regions, without drawn faults.
     pub(crate) fn in_regions(mut self) -> Self {
         self.options.push("--regions".to_owned());
@@ -421,7 +414,6 @@ impl Engine {
         let last = output.stdout.rsplit(|&byte| byte == b'\n').find(|line| !line.is_empty());
         if let Some(Ok(outcome)) = last.map(serde_json::from_slice) {
             last.into_iter().flat_map(serde_json::from_slice).for_each(|sides: Sides| sides.merge());
-            last.into_iter().flat_map(serde_json::from_slice).for_each(feedback::merge);
             return Ok(LoggedRun { outcome, lines });
         }
         let quoted = lines[lines.len().saturating_sub(LINES_QUOTED)..].join("\n");
@@ -449,10 +441,7 @@ impl Engine {
         let script = format!(r#"ulimit -c 0; ulimit -S -t {}; exec "$0" "$@""#, self.cpu_seconds_max);
         let mut command = Command::new("/bin/sh");
         command.args(["-c", &script]).arg(&self.program);
-        command
-            .arg(seed.to_string())
-            .args(&self.options)
-            .args(feedback::is_recording().then_some("--feedback"));
+        command.arg(seed.to_string()).args(&self.options);
         command
     }
 

@@ -143,6 +143,7 @@ impl<W: ServiceWorkload> World<W> {
         self.refused.retain(|(group, _)| self.groups.contains(group));
         self.ledgers.retain(|group, _| self.groups.contains(group));
         self.members[0].cluster = config.cluster;
+        self.cluster.refinement.refound([0, spare].map(id_of));
         (self.members[spare], self.cluster.nodes[spare].disks) =
             (Member::new(config.cluster), Disks::in_memory());
         // The old cluster would write another history into the ledgers, so it stays without a majority.

@@ -9,10 +9,8 @@ use kotoba_db_cluster::raft::{GroupId, Index};
 
 use super::{
     World,
-    event::Event,
     host::Damage,
     network::{LinkState, nanos},
-    packet::Packet,
 };
 use crate::{
     check::Check, choice::Topic, faults::Deposition, history::TrueTime, machine::StateMachine,
@@ -24,8 +22,6 @@ const MILLISECOND: TrueTime = 1_000_000;
 const SEGMENT_BYTES: u64 = 24 << 10;
 /// All clients together send a request this often.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(15);
-/// Chance that a message is held for a later term.
-const HELD_PERMILLE: u32 = 200;
 /// Time for all members to catch up after a drill.
 const RECOVERY_NANOS: TrueTime = 60_000 * MILLISECOND;
 
@@ -50,8 +46,7 @@ impl<M: StateMachine> World<M> {
             self.profile.network.in_order = false;
             let group = self.pick(&self.genesis.keys().copied().collect::<Vec<_>>());
             match self.pick(&[0, 1, 2, 2, 2, 2, 2]) {
-                0 => self.wait_up_to(500 * MILLISECOND),
-                1 => self.delay_across_terms(group),
+                0 | 1 => self.wait_up_to(500 * MILLISECOND),
                 _ => self.drill_repair(group),
             }
             self.await_recovery();
@@ -143,50 +138,6 @@ impl<M: StateMachine> World<M> {
         if let Some(leader) = self.leader_of(group) {
             let length = nanos(self.profile.election);
             self.depose(Deposition { group, leader, held: (true, true), length, begin: 0 });
-        }
-    }
-
-    /// Leaders change several times, and each hears messages of earlier terms. The rest of those is lost.
-    fn delay_across_terms(&mut self, group: GroupId) {
-        self.held = Some(Vec::new());
-        for _ in 0..3 {
-            self.wait_up_to(100 * MILLISECOND);
-            self.change_leader(group);
-            self.wait_up_to(2 * nanos(self.profile.election));
-        }
-        self.held = None;
-    }
-
-    /// Returns whether a packet is held for a later term.
-    pub(super) fn maybe_hold(&mut self, (from, to): (usize, usize), packet: &Packet) -> bool {
-        let Some(held) = &mut self.held else { return false };
-        let holds = self.choices.chance(Topic::Late, self.network.number(from, to), HELD_PERMILLE);
-        if holds {
-            held.push(Event::Deliver {
-                from,
-                to,
-                peer: self.hosts[to].peer,
-                sent: self.now,
-                packet: packet.clone(),
-            });
-        }
-        holds
-    }
-
-    /// A host campaigns or was elected: some held messages to it arrive.
-    pub(super) fn release_held(&mut self, at: usize) {
-        for event in self.held.as_mut().map(std::mem::take).unwrap_or_default() {
-            if let Event::Deliver { from, to, .. } = event
-                && to == at
-                && self.choices.chance(Topic::Late, self.network.number(from, to), 500)
-            {
-                self.situations.note(Probe::DelayedAcrossTerms);
-                self.network.keep(from, to);
-                let wait = self.choices.below(Topic::Delay, self.network.number(from, to), 3 * MILLISECOND);
-                self.agenda.plan(self.now + wait, event);
-            } else {
-                self.held.get_or_insert_default().push(event);
-            }
         }
     }
 

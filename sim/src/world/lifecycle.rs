@@ -172,6 +172,8 @@ impl<M: StateMachine> World<M> {
             self.orphans.remove(&(at, group));
             self.checks.pre_votes.remove(&(at, group));
         }
+        let verdict = self.refinement.check(self.hosts[at].damage == Damage::Hidden);
+        self.judge(verdict);
         let host = &mut self.hosts[at];
         host.process = Some(Process {
             engine: recovered.engine,
@@ -219,7 +221,6 @@ impl<M: StateMachine> World<M> {
         });
         self.configurations.extend(configurations);
         for group in self.genesis.keys().copied().collect::<Vec<_>>() {
-            self.check_members(at, group);
             self.audit_replica(at, group);
             self.check_state(at, group);
             if let applied @ Index(1..) = self.process(at).applied(group) {

@@ -37,7 +37,7 @@ const LATE_NANOS: u64 = 1_000_000;
 
 impl<M: StateMachine> World<M> {
     pub(super) fn check_promise(&mut self, at: usize, group: GroupId, message: &Message) {
-        self.checks.vote_quorum.sent(group, message);
+        self.release_held(at, group, message);
         self.checks.said.note(group, message);
         let host = &self.hosts[at];
         let process = host.process.as_ref().expect("it has just been stepped");
@@ -62,10 +62,6 @@ impl<M: StateMachine> World<M> {
         let offered = replica.map_or(Ok(()), |replica| transfer::offered(group, replica, message));
         let relied_on = if host.is_damaged(group) { promise::damaged(group, message) } else { Ok(()) };
         let has_room = if host.disk_full { pre_vote::asked_without_room(group, message) } else { Ok(()) };
-        if comes_from_leader(&message.body) && !matches!(message.body, Body::ReadIndexReply(_)) {
-            let leads = self.checks.election_safety.leads(group, message.term, message.from);
-            self.judge(leads);
-        }
         let resent = self.checks.resending.sent(self.now, group, message, nanos(self.profile.heartbeat));
         self.judge(offered);
         self.judge(relied_on);

@@ -37,6 +37,7 @@ mod drills;
 mod event;
 mod faults;
 mod harm;
+mod held;
 mod host;
 mod lifecycle;
 mod members;
@@ -70,24 +71,22 @@ use crate::{
     atlas::InForce,
     check::{
         Check, Verdict, Violation,
-        election_safety::ElectionSafety,
         exactly_once::ExactlyOnce,
         hearing::{Hearing, SentMessages},
         log_matching::LogMatching,
         lost_acknowledgements::Losses,
         pre_vote::PreVote,
-        quorum_intersection::QuorumIntersection,
         real_time::RealTime,
         recovery::Kept,
         resending::Resending,
         state_machine_safety::Ledger,
-        vote_quorum::VoteQuorum,
     },
-    choice::Chooser,
+    choice::{Chooser, Topic},
     faults::FIRST_FAULT,
     history::{History, TrueTime},
     machine::StateMachine,
     profile::{Profile, Scale, Setup},
+    refinement::Refinement,
     situations::Situations,
     trace::{Detail, Kind, Line, Trace},
 };
@@ -104,10 +103,7 @@ use tasks::Hosting;
 /// The checks that keep state.
 #[derive(Clone, Debug)]
 struct Checks<A> {
-    election_safety: ElectionSafety,
-    vote_quorum: VoteQuorum,
     log_matching: LogMatching,
-    quorum_intersection: QuorumIntersection,
     real_time: RealTime,
     resending: Resending,
     losses: Losses,
@@ -133,8 +129,7 @@ pub struct World<M: StateMachine> {
     forked_bytes: u64,
     /// Short runs and benchmarks have none.
     has_drills: bool,
-    /// Messages that wait for a later term, during such a drill.
-    held: Option<Vec<Event<M>>>,
+    held: Vec<held::Held>,
     agenda: Agenda<Event<M>>,
     /// Events to run next, without advancing time.
     at_once: VecDeque<Event<M>>,
@@ -174,6 +169,7 @@ pub struct World<M: StateMachine> {
     /// The highest index that leaders have committed. Durability is checked at that time, because a later wipe destroys a copy.
     decided: HashMap<GroupId, Index>,
     checks: Checks<M::Answer>,
+    refinement: Refinement,
     situations: Situations,
     trace: Trace,
     violation: Option<Violation>,
@@ -198,6 +194,9 @@ impl<M: StateMachine> World<M> {
         let setup = setup.into();
         let mut profile = Profile::of(&mut choices, setup);
         let hosting = if M::HOST_FAULTS { Hosting::draw(&mut choices, &mut profile) } else { Hosting::PLAIN };
+        if setup.scale != Scale::Benchmark {
+            profile.network.holds = choices.one_of(Topic::Core, 3, &[0, 0, 10, 50]);
+        }
         let spare = if profile.administration.resizes > 0 { 2 } else { 0 };
         let mut world = Self {
             now: 0,
@@ -205,7 +204,7 @@ impl<M: StateMachine> World<M> {
             instant_work: (0, 0),
             forked_bytes: 0,
             has_drills: setup.scale == Scale::Drawn,
-            held: None,
+            held: Vec::new(),
             agenda: Agenda::default(),
             at_once: VecDeque::new(),
             hosts: Vec::new(),
@@ -230,10 +229,7 @@ impl<M: StateMachine> World<M> {
             ledgers: BTreeMap::new(),
             decided: HashMap::default(),
             checks: Checks {
-                election_safety: ElectionSafety::default(),
-                vote_quorum: VoteQuorum::default(),
                 log_matching: LogMatching::default(),
-                quorum_intersection: QuorumIntersection::default(),
                 real_time: RealTime::default(),
                 resending: Resending::default(),
                 losses: Losses::default(),
@@ -241,6 +237,7 @@ impl<M: StateMachine> World<M> {
                 pre_votes: HashMap::default(),
                 said: SentMessages::default(),
             },
+            refinement: Refinement::default(),
             situations: Situations::default(),
             trace,
             violation: None,

@@ -19,7 +19,7 @@ use kotoba_db_cluster::{
 
 use super::{World, host::Asker};
 use crate::{
-    check::{Check, read_index, transfer},
+    check::{Check, transfer},
     choice::Topic,
     machine::StateMachine,
     situations::Situation,
@@ -201,8 +201,6 @@ impl<M: StateMachine> World<M> {
         if process.node().replica(group).is_some_and(|replica| replica.role().role != RoleKind::Leader) {
             self.situations.count(Situation::ReadAtFollower);
         }
-        let covered = limbo.map_or(index, |limbo| limbo.last);
-        self.judge(read_index::served(group, self.hosts[at].number, committed, covered));
     }
 
     /// A proposal or a read has ended.

@@ -6,7 +6,7 @@ use kotoba_db_cluster::{
     multiraft::{GroupMessage, NodeInput, NodeOutput},
     raft::{
         Body, Configuration, ConfigurationEntry, GroupId, Index, Message, Output, PeerId, Replica, RoleKind,
-        RoleReport, Term, TransferOutcome, WritePlan,
+        RoleReport, TransferOutcome, WritePlan,
     },
     storage::wal::Entry,
 };
@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{
     check::{
-        Check, Verdict, Violation, answers::Answers, commit_durability, current_term_commit, hibernation,
-        leader_completeness, lease, member_changes, members_in_force, pre_vote, recovery,
+        Check, Verdict, Violation, answers::Answers, commit_durability, hibernation, member_changes,
+        pre_vote, recovery,
     },
     choice::Topic,
     machine::StateMachine,
@@ -41,10 +41,6 @@ impl<M: StateMachine> World<M> {
             return;
         };
         let leads = replica.role().role == RoleKind::Leader;
-        let counted = (leads && hosted.marks.has_committed_as_leader(replica)).then(|| {
-            let held = process.engine.log().term_at(group, replica.commit());
-            current_term_commit::committed(group, replica.id(), replica.role().term, replica.commit(), held)
-        });
         let verdict = hosted.marks.observe(group, replica, applied, hosted.start);
         let answered = hosted.answers.observe(group, replica, host.clock.now(self.now).monotonic);
         // The role is ignored, because a leader that commits its own removal steps down in the same step.
@@ -55,9 +51,7 @@ impl<M: StateMachine> World<M> {
             (replica.id(), replica.configuration().clone(), replica.commit(), term)
         });
         self.judge(verdict);
-        self.judge(counted.unwrap_or(Ok(())));
         self.judge(answered);
-        self.check_leases(at, group);
         self.check_orphans(at, group);
         if let Some((leader, configuration, index, Some(term))) = committed {
             let position = kotoba_db_cluster::raft::Position::new(index, term);
@@ -116,27 +110,6 @@ impl<M: StateMachine> World<M> {
         let leads =
             |replica: &Replica| replica.role().role == RoleKind::Leader && replica.role().term == report.term;
         process.and_then(|process| process.node().replica(group)).is_some_and(leads)
-    }
-
-    /// Checks a leader's lease against the other replicas of its group.
-    fn check_leases(&mut self, at: usize, group: GroupId) {
-        if self.profile.clock.lease.is_none() {
-            return;
-        }
-        let stepped = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
-        let stepped = stepped.filter(|_| !self.hosts[at].is_damaged(group));
-        let Some(stepped) = stepped.map(|replica| (replica, self.hosts[at].clock.now(self.now))) else {
-            return;
-        };
-        let kept = lease::keeps_promise(group, stepped.0, stepped.1);
-        if stepped.0.role().role != RoleKind::Leader {
-            return self.judge(kept);
-        }
-        // A dead replica cannot vote, and after a restart it waits out its earlier promise.
-        let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != at);
-        let others = others.filter_map(|(_, host)| host.replica(group, self.now));
-        let verdict = lease::held(group, stepped, others);
-        self.judge(verdict);
     }
 
     pub(super) fn on_output(&mut self, at: usize, output: NodeOutput) {
@@ -361,13 +334,6 @@ impl<M: StateMachine> World<M> {
             }
             _ => format!("{group} {replica} {:?} in {}", report.role, report.term),
         });
-        if let Some(leader) = report.leader.filter(|leader| *leader != replica) {
-            let follows = self.checks.election_safety.follows(group, report.term, replica, leader);
-            self.judge(follows);
-        }
-        if matches!(report.role, RoleKind::Candidate | RoleKind::Leader) {
-            self.release_held(at);
-        }
         if report.role != RoleKind::Leader {
             if self.leaders.get(&group) == Some(&(at, report.term)) {
                 self.situations.count(Situation::SteppedDown);
@@ -376,75 +342,30 @@ impl<M: StateMachine> World<M> {
         }
         self.situations.count(Situation::Elected);
         self.leaders.insert(group, (at, report.term));
-        let committed = self.ledgers[&group].last();
-        self.check_votes(at, group, report.term);
         self.after_election(at, group);
-        let process = self.hosts[at].process.as_ref().expect("looked at above");
-        let complete =
-            leader_completeness::elected(group, replica, report.term, process.engine.log(), committed);
-        let safe = self.checks.election_safety.leads(group, report.term, replica);
-        self.judge(safe);
-        self.judge(complete);
-    }
-
-    fn check_votes(&mut self, at: usize, group: GroupId, term: Term) {
-        let replica = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
-        let Some(replica) = replica else { return };
-        let votes = &self.checks.vote_quorum;
-        let verdict = votes.elected(group, term, replica.id(), replica.configuration());
-        self.judge(verdict);
-    }
-
-    /// Checks a host's configuration against its log, if that log is known to match the committed one: it begins there, or has the
-    /// committed entry.
-    pub(super) fn check_members(&mut self, at: usize, group: GroupId) {
-        let Some(ConfigurationEntry { index, configuration }) = self.configurations.get(&(at, group)) else {
-            return;
-        };
-        let ledger = &self.ledgers[&group];
-        let Some(committed) = ledger.configuration_at(*index) else { return };
-        let Some(process) = self.hosts[at].process.as_ref().filter(|_| !self.hosts[at].is_damaged(group))
-        else {
-            return;
-        };
-        let Some(replica) = process.node().replica(group) else { return };
-        let term = process.engine.log().term_at(group, *index);
-        if replica.status().start.index != *index && (term.is_none() || term != ledger.term_at(*index)) {
-            return;
-        }
-        let verdict = members_in_force::known(group, replica.id(), *index, configuration, committed);
-        self.judge(verdict);
     }
 
     fn on_members(&mut self, at: usize, group: GroupId, members: &Configuration) {
         let process = self.hosts[at].process.as_ref().expect("it has just been stepped");
         let Some(replica) = process.node().replica(group) else { return };
-        let (leads, place) =
-            (replica.role().role == RoleKind::Leader, (replica.last().index, replica.role().term));
-        let (id, commit) = (replica.id(), replica.commit());
-        let committed = (commit, process.engine.log().term_at(group, commit));
+        let leads = replica.role().role == RoleKind::Leader;
         let new = ConfigurationEntry {
             index: replica.status().configuration_index,
             configuration: members.clone(),
         };
         let index = new.index;
         let before = self.configurations.insert((at, group), new);
-        self.check_members(at, group);
         let Some(before) = before else { return };
         if index < before.index {
             self.situations.count(Situation::MembersRolledBack);
         }
-        let (before_index, before) = (before.index, before.configuration);
+        let before = before.configuration;
         if before == *members {
             return;
         }
         if leads {
             self.situations.count(Situation::MembersChanged);
             self.maybe_end(at, Topic::Operator);
-            let verdict = self.checks.quorum_intersection.follows(group, place, &before, members);
-            self.judge(verdict);
-            let verdict = member_changes::appended(group, (id, place.1), before_index, committed);
-            self.judge(verdict);
             let holds =
                 |voter| self.host_of(group, voter).is_none_or(|at| self.hosts[at].holds(group, GENESIS));
             let verdict = member_changes::promoted(group, &before, members, holds);

@@ -66,6 +66,8 @@ impl<M: StateMachine> World<M> {
         let engine = &mut self.process(at).engine;
         let queued = engine.queued_writes().len();
         engine.handle(now, input);
+        let verdict = self.refinement.check(false);
+        self.judge(verdict);
         // The engine's assertions would only repeat a violation that is known.
         while let Some(output) = self.process(at).engine.next_output() {
             if self.violation.is_none() {

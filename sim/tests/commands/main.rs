@@ -62,21 +62,6 @@ fn a_failing_command_ends_with_its_reason_and_a_command_that_reproduces_it() {
 }
 
 #[test]
-fn a_mutated_run_is_another_run_and_can_be_kept_in_a_file() {
-    let workspace = Workspace::new("mutated");
-    let hash = |arguments: &str| {
-        let text = workspace.run("", &format!("$SIM replay {arguments}"), 0);
-        text.lines().find(|line| line.contains(", hash ")).expect("a summary").to_owned()
-    };
-    let mutated = hash("3 --machine log --mutations 71,5@500 --to kept.json");
-    assert_ne!(mutated, hash("3 --machine log"));
-    assert_eq!(mutated, hash("kept.json"));
-    assert!(
-        workspace.run("", "$SIM replay kept.json --mutations 1", 2).contains("mutations apply to a seed")
-    );
-}
-
-#[test]
 fn every_part_runs_within_any_budget() {
     let text = Workspace::new("spent").run("", "$SIM suite --budget 0.000001s", 0);
     for part in [

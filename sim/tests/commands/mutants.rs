@@ -5,17 +5,6 @@ use kotoba_db_cluster::mutants::Mutant;
 use crate::mock::Workspace;
 
 #[test]
-fn a_failure_of_a_guided_search_repeats_with_its_mutations() {
-    let workspace = Workspace::new("guided");
-    let text =
-        workspace.run("", "$SIM run --machine log --guided --mutant M384 --seeds 0..20000 --jobs 1", 1);
-    let mut commands = text.lines().filter_map(|line| line.strip_prefix("  replay: "));
-    let mutated =
-        commands.find(|command| command.contains("--mutations")).unwrap_or_else(|| panic!("{text}"));
-    assert!(workspace.run("", mutated, 1).contains("failed: recovery"));
-}
-
-#[test]
 fn a_hunt_shares_its_budget_among_workloads() {
     let workspace = Workspace::new("shares");
     let text =

@@ -3,7 +3,7 @@
 
 use kotoba_db_cluster::raft::LeaseKind;
 use kotoba_sim::{
-    check::Check,
+    check::{Check, Violation},
     choice::{Chooser, Seeded},
     machine::{ExactlyOnce, Registers},
     profile::{Clocks, Setup},
@@ -12,13 +12,18 @@ use kotoba_sim::{
     world::World,
 };
 
-/// A run's kind of lease, and the check that failed.
-fn run(seed: u64, clocks: Clocks) -> (Option<LeaseKind>, Option<Check>) {
+/// A run's kind of lease, and its failure.
+fn run(seed: u64, clocks: Clocks) -> (Option<LeaseKind>, Option<Violation>) {
     let setup = Setup { clocks, ..Setup::default() };
     let mut world =
         World::<ExactlyOnce<Registers>>::new(Chooser::new(Seeded::new(seed)), setup, Trace::hashing());
     let kind = world.profile().clock.lease.map(|terms| terms.kind);
-    (kind, run_world(&mut world).violation.map(|violation| violation.check))
+    (kind, run_world(&mut world).violation)
+}
+
+/// Each replica has kept every rule on its own clock.
+fn is_stale_read(violation: &Violation) -> bool {
+    violation.check == Check::Specification && violation.message.ends_with("breaks Linearizability")
 }
 
 #[test]
@@ -27,8 +32,8 @@ fn clocks_that_drift_too_far_break_leases_and_nothing_else() {
     // Both break within a few seeds, as the core is now.
     for seed in 89..1_500 {
         let (kind, failed) = run(seed, Clocks::Drifting);
-        if let Some(check) = failed {
-            assert!(matches!(check, Check::Lease | Check::ReadIndex), "seed {seed}: {check:?}");
+        if let Some(violation) = failed {
+            assert!(is_stale_read(&violation), "seed {seed}: {violation}");
             unbroken.retain(|&other| kind.expect("a majority needs no clock") != other);
         }
         if unbroken.is_empty() {
@@ -43,5 +48,5 @@ fn clocks_that_drift_too_far_break_leases_and_nothing_else() {
 fn a_false_time_of_day_breaks_inherited_reads_and_nothing_else() {
     // About one seed in 17 shows it. With the current core, such seeds are dense in this range.
     let failed: Vec<_> = (136..400).filter_map(|seed| run(seed, Clocks::FalseWall).1).take(3).collect();
-    assert_eq!(failed, [Check::ReadIndex; 3]);
+    assert!(failed.len() == 3 && failed.iter().all(is_stale_read), "{failed:?}");
 }

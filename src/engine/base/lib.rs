@@ -12,6 +12,8 @@ pub mod bounds;
 #[cfg(feature = "std")]
 pub mod hashed;
 mod insert_all;
+#[cfg(feature = "journal")]
+pub mod journal;
 pub mod level;
 pub mod limits;
 #[cfg(kotoba_mutants)]

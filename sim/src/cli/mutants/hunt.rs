@@ -5,18 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 use serde::Serialize;
 
 use super::workloads::{Share, Workload};
-use crate::{
-    choice::Mutations,
-    cli::{
-        CommandError,
-        engines::Engine,
-        failure::Failure,
-        guide::{Candidate, Guide},
-        named::Run,
-        subject::Subject,
-    },
-    feedback,
-};
+use crate::cli::{CommandError, engines::Engine, failure::Failure, named::Run};
 
 /// CPU seconds that each workload is assumed to spend next, so that those with small shares start late.
 const QUANTUM_SECONDS: f64 = 0.5;
@@ -39,13 +28,11 @@ pub(super) struct Target {
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Hunt {
     pub(super) first_seed: u64,
-    /// The check that failed, if one did. The next four describe the same run.
+    /// The check that failed, if one did. The next three describe the same run.
     pub(super) check: Option<String>,
     pub(super) message: Option<String>,
     pub(super) workload: Option<Workload>,
     pub(super) seed: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) mutations: Option<Mutations>,
     pub(super) seeds: u64,
     pub(super) simulated_seconds: f64,
     pub(super) cpu_seconds: f64,
@@ -57,7 +44,6 @@ struct Lane {
     share: f64,
     seeds: Range<u64>,
     cpu_seconds: f64,
-    guide: Guide,
 }
 
 impl Lane {
@@ -68,18 +54,14 @@ impl Lane {
 }
 
 /// Runs hunts, which share their control runs.
+#[derive(Default)]
 pub(super) struct Hunter {
-    is_guided: bool,
     /// Whether a seed passes without a mutant.
-    controls: BTreeMap<(Workload, Candidate), bool>,
+    controls: BTreeMap<(Workload, u64), bool>,
     pub(super) control_failures: Vec<Failure>,
 }
 
 impl Hunter {
-    pub(super) const fn new(is_guided: bool) -> Self {
-        Self { is_guided, controls: BTreeMap::new(), control_failures: Vec::new() }
-    }
-
     /// The fast engine spends its share of `cpu_seconds` first, so madsim is built only if it is needed.
     pub(super) fn hunt(
         &mut self,
@@ -88,7 +70,7 @@ impl Hunter {
         cpu_seconds: f64,
     ) -> Result<Hunt, CommandError> {
         let mut hunt = Hunt { first_seed: seeds.start, ..Hunt::default() };
-        let recorded = target.recorded.map(|(workload, seed)| (workload, Candidate::fresh(seed)));
+        let recorded = target.recorded;
         if let Some(run) = &recorded {
             self.try_run(&target.id, run, &mut hunt)?;
         }
@@ -102,7 +84,6 @@ impl Hunter {
                     share: share.into(),
                     seeds: seeds.clone(),
                     cpu_seconds: 0.0,
-                    guide: Guide::default(),
                 })
                 .collect();
             limit += cpu_seconds * lanes.iter().map(|lane| lane.share).sum::<f64>() / total;
@@ -112,33 +93,20 @@ impl Hunter {
                     break;
                 };
                 let seed = lane.seeds.next().expect("the lane has seeds left");
-                // A guide that learns nothing chooses the seed itself.
-                let run = (lane.workload, lane.guide.choose(seed));
+                let run = (lane.workload, seed);
                 if recorded.as_ref() == Some(&run) || self.controls.get(&run) == Some(&false) {
                     continue;
                 }
-                lane.cpu_seconds += if self.is_guided {
-                    let (cpu_seconds, feedback) =
-                        feedback::record(|| self.try_run(&target.id, &run, &mut hunt));
-                    lane.guide.learn(&run.1, &feedback);
-                    cpu_seconds?
-                } else {
-                    self.try_run(&target.id, &run, &mut hunt)?
-                };
+                lane.cpu_seconds += self.try_run(&target.id, &run, &mut hunt)?;
             }
         }
         Ok(hunt)
     }
 
     /// Adds one run to `hunt`, and returns its CPU seconds without those of the control run.
-    fn try_run(
-        &mut self,
-        mutant: &str,
-        key: &(Workload, Candidate),
-        hunt: &mut Hunt,
-    ) -> Result<f64, CommandError> {
-        let (workload, Candidate { seed, mutations }) = key.clone();
-        let run = Run::of_seed(seed, Subject { mutations, ..workload.subject() });
+    fn try_run(&mut self, mutant: &str, key: &(Workload, u64), hunt: &mut Hunt) -> Result<f64, CommandError> {
+        let (workload, seed) = *key;
+        let run = Run::of_seed(seed, workload.subject());
         let outcome = run.execute(Some(mutant))?;
         hunt.seeds += 1;
         hunt.simulated_seconds += outcome.simulated_seconds;
@@ -147,17 +115,17 @@ impl Hunter {
             && self.control_passes(key, &run)?
         {
             (hunt.check, hunt.message) = (Some(failure.check), Some(failure.message));
-            (hunt.workload, hunt.seed, hunt.mutations) = (Some(workload), Some(seed), run.subject.mutations);
+            (hunt.workload, hunt.seed) = (Some(workload), Some(seed));
         }
         Ok(outcome.cpu_seconds)
     }
 
-    fn control_passes(&mut self, key: &(Workload, Candidate), run: &Run) -> Result<bool, CommandError> {
+    fn control_passes(&mut self, key: &(Workload, u64), run: &Run) -> Result<bool, CommandError> {
         if let Some(&passes) = self.controls.get(key) {
             return Ok(passes);
         }
         let failure = run.control_failure(&run.execute(None)?);
-        self.controls.insert(key.clone(), failure.is_none());
+        self.controls.insert(*key, failure.is_none());
         let Some(failure) = failure else { return Ok(true) };
         failure.print();
         self.control_failures.push(failure);

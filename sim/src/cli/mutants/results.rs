@@ -83,7 +83,7 @@ pub(in crate::cli) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     let targets = plan::targets(arguments, &records)?;
     let progress = Progress::start("bugs", Some(targets.len() as u64));
     let bar = &progress.bar;
-    let (mut hunter, mut rows) = (Hunter::new(arguments.guided), Vec::new());
+    let (mut hunter, mut rows) = (Hunter::default(), Vec::new());
     for target in targets {
         bar.set_message(target.id.clone());
         let row = hunt(&mut hunter, &target, arguments)?;
@@ -122,8 +122,8 @@ pub(in crate::cli) fn run(arguments: &Arguments) -> Result<(), CommandError> {
 fn survival(row: &Row, arguments: &Arguments) -> Option<Failure> {
     let hunt = row.hunts.iter().find(|hunt| hunt.check.is_none())?;
     let (id, seeds) = (&row.id, hunt.first_seed..hunt.first_seed.saturating_add(hunt.seeds.max(1)));
-    let (seconds, guided) = (arguments.cpu_seconds, if arguments.guided { " --guided" } else { "" });
-    let command = format!("mutants --only {id} --seeds {seeds:?} --cpu-seconds {seconds}{guided}");
+    let seconds = arguments.cpu_seconds;
+    let command = format!("mutants --only {id} --seeds {seeds:?} --cpu-seconds {seconds}");
     let subject = Subject { engine: arguments.engine, machine: arguments.machine, ..Subject::default() };
     Some(Failure { reason: format!("survived: {id} ({})", row.title), replay: subject.command(&command) })
 }
@@ -153,7 +153,7 @@ fn hunt(hunter: &mut Hunter, target: &Target, arguments: &Arguments) -> Result<R
 fn least_choices(hunts: &[Hunt]) -> Option<usize> {
     let failures = hunts.iter().filter_map(|hunt| {
         let Workload::World(machine) = hunt.workload? else { return None };
-        Some((machine, Seeded::mutated(hunt.seed?, hunt.mutations.clone().unwrap_or_default())))
+        Some((machine, Seeded::new(hunt.seed?)))
     });
     let mut least = None;
     for (machine, source) in failures.take(SHRUNK_MAX) {
@@ -179,7 +179,6 @@ fn show(row: &Row) -> String {
         .seed
         .zip(worst.workload)
         .map_or_else(String::new, |(seed, workload)| format!(" seed {seed} of {workload}"));
-    let seed = worst.mutations.iter().fold(seed, |seed, list| format!("{seed} with --mutations {list}"));
     format!(
         "{:<4}{ranges} {check:<22} {:>6.1} s CPU, {:>7.0} s simulated, {:>5} seeds{seed}{choices}  {}",
         row.id, worst.cpu_seconds, worst.simulated_seconds, worst.seeds, row.title

@@ -17,7 +17,7 @@ use kotoba_db_cluster::{
     placement::database::{INDEX_GAP, LayoutId},
     raft::{
         Body, Configuration, ConfigurationEntry, GroupId, Index, Input, Message, Now, Output, Position,
-        ReadId, ReplicaId, RoleKind, RoleReport, Status, Term, TransferOutcome, WriteToken,
+        ReplicaId, RoleKind, RoleReport, Status, Term, TransferOutcome, WriteToken,
     },
     storage::wal::{GroupWrite, LogIndex, Recovery, WriteError},
     watcher::DriverEvent,
@@ -27,22 +27,17 @@ use madsim::task::NodeId;
 use crate::{
     atlas::InForce,
     check::{
-        Check, Verdict, Violation, commit_durability, current_term_commit, durability,
-        election_safety::ElectionSafety,
+        Check, Verdict, Violation, commit_durability, durability,
         hearing::{Hearing, SentMessages},
-        leader_completeness,
         log_matching::LogMatching,
-        member_changes,
         monotonicity::Marks,
         pre_vote::PreVote,
         promise,
-        quorum_intersection::QuorumIntersection,
-        read_index,
         recovery::Kept,
         replay::Tape,
-        vote_quorum::VoteQuorum,
     },
     madsim::outcome::Failure,
+    refinement::Refinement,
 };
 
 /// Watches all nodes of a run.
@@ -61,10 +56,8 @@ struct AuditState {
     in_force: BTreeMap<GroupId, InForce>,
     /// Each group's most recently elected leader, if it still leads.
     leaders: BTreeMap<GroupId, (Term, NodeId)>,
-    election_safety: ElectionSafety,
-    vote_quorum: VoteQuorum,
+    refinement: Refinement,
     log_matching: LogMatching,
-    quorum_intersection: QuorumIntersection,
     /// The term of the first entry that any replica committed at each index.
     committed: BTreeMap<GroupId, BTreeMap<Index, Term>>,
     /// The highest index that leaders have committed.
@@ -113,8 +106,6 @@ struct Overlooked {
     status: Option<Status>,
     /// The replies to its current pre-vote.
     pre_vote: PreVote,
-    /// Pending reads, with the commit index when each was requested.
-    reads: BTreeMap<ReadId, Index>,
     /// The write that installs a snapshot, and the snapshot's index.
     installing: Option<(WriteToken, Index)>,
 }
@@ -127,9 +118,14 @@ impl Auditor {
     /// Handles an event from a node's driver loop.
     pub(super) fn watch(&self, machine: NodeId, event: &DriverEvent<'_>) {
         let mut state = self.lock();
-        if state.ignored != Some(machine) {
-            state.watch(machine, event);
+        if state.ignored == Some(machine) {
+            return state.refinement.skip();
         }
+        let watched = state.of(machine);
+        let is_damaged = watched.damaged || watched.audit.loss == Some(Loss::Records);
+        let verdict = state.refinement.check(is_damaged);
+        state.judge(verdict);
+        state.watch(machine, event);
     }
 
     /// A machine runs a node of another cluster.
@@ -237,6 +233,7 @@ impl Auditor {
     /// If a core behaves differently.
     pub(super) fn replay(&self) -> Result<u64, Failure> {
         let mut inputs = 0;
+        kotoba_base::journal::set_recording(false);
         for (&machine, watched) in &mut self.lock().machines {
             let last = std::mem::take(&mut watched.tape);
             for tape in watched.tapes.drain(..).chain([last]) {
@@ -414,10 +411,6 @@ impl AuditState {
             NodeInput::Group { group, input: Input::Message { message, .. } } => {
                 watched.hears(*group, message, node);
             }
-            NodeInput::Group { group, input: Input::Read { read, .. } } => {
-                let committed = self.decided.get(group).copied().unwrap_or_default();
-                watched.groups.entry(*group).or_default().reads.insert(*read, committed);
-            }
             NodeInput::Pulse { pulse, .. } => {
                 for GroupMessage { group, message } in &pulse.messages {
                     watched.hears(*group, message, node);
@@ -466,21 +459,12 @@ impl AuditState {
     fn wants_for(&mut self, machine: NodeId, group: GroupId, output: &Output, node: &Node, log: &LogIndex) {
         match output {
             Output::Commit(index) => self.commits(machine, group, *index, node, log),
-            Output::RoleChanged(report) => self.changes_role(machine, group, *report, (node, log)),
-            Output::Members(members) => self.changes_members(machine, group, members, (node, log)),
+            Output::RoleChanged(report) => self.changes_role(machine, group, *report),
+            Output::Members(members) => self.changes_members(machine, group, members, node),
             Output::BuildSnapshot { .. } => self.count("snapshots-built"),
-            Output::ReadReady { read, index } => {
-                self.count("reads-confirmed");
-                let asked = self.of(machine).groups.get_mut(&group).and_then(|it| it.reads.remove(read));
-                let verdict = asked
-                    .map_or(Ok(()), |committed| read_index::served(group, host(machine), committed, *index));
-                self.judge(verdict);
-            }
+            Output::ReadReady { .. } => self.count("reads-confirmed"),
             // Nodes do not use log-based leases, and retry such reads.
-            Output::ReadRefused { read, .. } | Output::ReadInherited { read, .. } => {
-                self.count("reads-refused");
-                self.of(machine).groups.entry(group).or_default().reads.remove(read);
-            }
+            Output::ReadRefused { .. } | Output::ReadInherited { .. } => self.count("reads-refused"),
             Output::ProposalRefused { .. } => self.count("proposals-refused"),
             Output::TransferEnded(TransferOutcome::SteppedDown) => self.count("leaderships-handed-over"),
             Output::TransferEnded(TransferOutcome::TimedOut) | Output::TransferRefused(_) => {
@@ -497,33 +481,17 @@ impl AuditState {
         }
     }
 
-    /// Checks that no promise is sent before it is durable, and that only leaders send a leader's messages.
+    /// Checks that no promise is sent before it is durable.
     fn sends(&mut self, machine: NodeId, group: GroupId, message: &Message) {
-        self.vote_quorum.sent(group, message);
         self.of(machine).said.note(group, message);
         let kept = self.machines.get(&machine).and_then(|watched| watched.kept.as_ref());
         let verdict = kept.and_then(|kept| kept.durable(group));
         let verdict = verdict.map_or(Ok(()), |durable| promise::sent(group, message, durable));
         self.judge(verdict);
-        let leads = match &message.body {
-            Body::Append(append) => !append.is_repair_response(),
-            body => matches!(body, Body::Heartbeat(_)),
-        };
-        if leads {
-            let verdict = self.election_safety.leads(group, message.term, message.from);
-            self.judge(verdict);
-        }
     }
 
     fn commits(&mut self, machine: NodeId, group: GroupId, index: Index, node: &Node, log: &LogIndex) {
         let overlooked = self.of(machine).groups.entry(group).or_default();
-        // A commit that it learns of only now may predate its leadership.
-        let counted = node.replica(group).filter(|replica| overlooked.marks.has_committed_as_leader(replica));
-        let counted = counted.map_or(Ok(()), |replica| {
-            let (term, commit) = (replica.role().term, replica.commit());
-            let held = log.term_at(group, commit);
-            current_term_commit::committed(group, replica.id(), term, commit, held)
-        });
         let first = overlooked.committed.next().max(Index(index.0 - index.0 % INDEX_GAP));
         overlooked.committed = index;
         let mut fresh = 0;
@@ -551,7 +519,6 @@ impl AuditState {
             );
             self.judge(Err(Violation::new(Check::StateMachineSafety, message)));
         }
-        self.judge(counted);
         self.check_durability(group, index, node, log);
     }
 
@@ -575,13 +542,7 @@ impl AuditState {
         self.judge(verdict);
     }
 
-    fn changes_role(
-        &mut self,
-        machine: NodeId,
-        group: GroupId,
-        report: RoleReport,
-        (node, log): (&Node, &LogIndex),
-    ) {
+    fn changes_role(&mut self, machine: NodeId, group: GroupId, report: RoleReport) {
         let known = self.leaders.get(&group).copied();
         if report.role != RoleKind::Leader {
             if known.is_some_and(|(_, leader)| leader == machine) {
@@ -592,27 +553,11 @@ impl AuditState {
         if known.is_none_or(|(term, _)| term < report.term) {
             self.leaders.insert(group, (report.term, machine));
         }
-        let Some(replica) = node.replica(group) else { return };
         self.count("elections");
-        let last = self.committed.get(&group).and_then(|ledger| ledger.last_key_value());
-        let last = last.map_or(Position::ZERO, |(&index, &term)| Position::new(index, term));
-        let verdict = leader_completeness::elected(group, replica.id(), report.term, log, last);
-        self.judge(verdict);
-        let verdict = self.election_safety.leads(group, report.term, replica.id());
-        self.judge(verdict);
-        let verdict = self.vote_quorum.elected(group, report.term, replica.id(), replica.configuration());
-        self.judge(verdict);
     }
 
-    fn changes_members(
-        &mut self,
-        machine: NodeId,
-        group: GroupId,
-        members: &Configuration,
-        (node, log): (&Node, &LogIndex),
-    ) {
+    fn changes_members(&mut self, machine: NodeId, group: GroupId, members: &Configuration, node: &Node) {
         let Some(replica) = node.replica(group) else { return };
-        let place = (replica.last().index, replica.role().term);
         let index = replica.status().configuration_index;
         let leads = replica.role().role == RoleKind::Leader;
         let new = ConfigurationEntry { index, configuration: members.clone() };
@@ -620,11 +565,6 @@ impl AuditState {
         let Some(before) = overlooked.configuration.replace(new) else { return };
         if leads && before.configuration != *members {
             self.count("member-changes");
-            let verdict = self.quorum_intersection.follows(group, place, &before.configuration, members);
-            self.judge(verdict);
-            let committed = (replica.commit(), log.term_at(group, replica.commit()));
-            let leader = (replica.id(), place.1);
-            self.judge(member_changes::appended(group, leader, before.index, committed));
         }
     }
 

@@ -16,7 +16,6 @@ use madsim::{
     plugin::simulator, rand::Rng as _, runtime::Handle, task::NodeId as MachineId, time::TimeHandle,
 };
 use tokio::sync::{Notify, watch};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     auditor::Auditor,
@@ -31,7 +30,7 @@ use super::{
     transactions::leftovers::Stores,
     wire::Wires,
 };
-use crate::{feedback, situations::Situation};
+use crate::situations::Situation;
 
 pub(super) const PORT: u16 = 7000;
 /// The event of a disk that was replaced by an empty one.
@@ -271,7 +270,6 @@ impl Cluster {
 
     /// Adds a change of phase to the trace, without counting it.
     pub(super) fn tell(&self, class: &'static str, what: &str) {
-        feedback::visit(xxh3_64(class.as_bytes()));
         self.ears.hear(TimeHandle::current().elapsed(), "run", class, what.as_bytes());
         tracing::info!(target: "kotoba_sim", "{:?} {class}: {what}", TimeHandle::current().elapsed());
     }

@@ -14,8 +14,7 @@ use super::{
     run::{Nodes, Settings, run_on},
 };
 use crate::{
-    choice::{Mutations, Schedule},
-    feedback::Feedback,
+    choice::Schedule,
     madsim::{
         outcome::Outcome,
         scenarios::{FAULT_SECONDS, Scenario},
@@ -71,12 +70,6 @@ struct Arguments {
     /// Tell the choices that were made.
     #[arg(long)]
     tell_choices: bool,
-    /// Changes to the seed's choices.
-    #[arg(long)]
-    mutations: Option<Mutations>,
-    /// Tell the pairs of states that the run has passed through.
-    #[arg(long)]
-    feedback: bool,
 }
 
 #[derive(serde::Serialize)]
@@ -85,8 +78,6 @@ struct Printed<'a> {
     outcome: &'a Outcome,
     #[serde(flatten)]
     sides: Sides,
-    #[serde(flatten)]
-    feedback: Feedback,
 }
 
 /// Runs the program.
@@ -107,8 +98,6 @@ pub fn main() -> ExitCode {
         history,
         scheduled,
         tell_choices,
-        mutations,
-        feedback: tells_feedback,
     } = Arguments::parse();
     log_to_stderr();
     if let Some(mutant) = mutant
@@ -134,12 +123,11 @@ pub fn main() -> ExitCode {
         availability.map(|scenario| Trial { scenario, seed, duration: Duration::from_secs(fault_seconds) });
     let nodes =
         Nodes { only_one: one_node, to_be_upgraded: upgrade, has_databases: databases, trial, scaling };
-    let (mut outcome, feedback) = run_on(nodes, &settings, mutations.unwrap_or_default());
-    let feedback = if tells_feedback { feedback } else { Feedback::default() };
+    let mut outcome = run_on(nodes, &settings);
     if !tell_choices {
         outcome.choices = Schedule::default();
     }
-    let line = serde_json::to_string(&Printed { outcome: &outcome, sides: Sides::reached(), feedback })
+    let line = serde_json::to_string(&Printed { outcome: &outcome, sides: Sides::reached() })
         .expect("texts and numbers always become JSON");
     if writeln!(io::stdout(), "{line}").is_err() {
         return ExitCode::from(2);

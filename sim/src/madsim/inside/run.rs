@@ -30,8 +30,7 @@ use super::{
 };
 use crate::{
     check::{Check, Violation},
-    choice::{Chooser, Mutations, Recorded, Recorder, Schedule, Seeded, Source},
-    feedback::{self, Feedback},
+    choice::{Chooser, Recorded, Recorder, Schedule, Seeded, Source},
     madsim::outcome::{Failure, Outcome},
     profile::{Scale, Setup},
 };
@@ -62,7 +61,7 @@ static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// Runs a seed. Call it only once in a process, because a run's leftover state would change the next.
 #[must_use]
 pub fn run(settings: &Settings) -> Outcome {
-    run_on(Nodes::default(), settings, Mutations::default()).0
+    run_on(Nodes::default(), settings)
 }
 
 /// How the nodes differ from those that are drawn.
@@ -77,7 +76,7 @@ pub(super) struct Nodes {
 }
 
 /// Like `run`, with other node settings.
-pub(super) fn run_on(nodes: Nodes, settings: &Settings, mutations: Mutations) -> (Outcome, Feedback) {
+pub(super) fn run_on(nodes: Nodes, settings: &Settings) -> Outcome {
     let seed = settings.seed;
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -92,10 +91,9 @@ pub(super) fn run_on(nodes: Nodes, settings: &Settings, mutations: Mutations) ->
     // A thread of its own: the first hash map of a thread decides how all of them iterate.
     let thread = thread::Builder::new().name("run".into()).stack_size(64 << 20);
     let own = settings.clone();
-    let running = thread.spawn(move || feedback::record(|| simulate(own, mutations, nodes, certificates)));
+    let running = thread.spawn(move || simulate(own, nodes, certificates));
     let run = running.expect("the system has a thread").join();
-    let ((mut outcome, report), feedback) =
-        run.unwrap_or_else(|_| ((Outcome::blank(seed), Report::default()), Feedback::default()));
+    let (mut outcome, report) = run.unwrap_or_else(|_| (Outcome::blank(seed), Report::default()));
     let panics = std::mem::take(&mut *PANICS.lock().unwrap_or_else(PoisonError::into_inner));
     outcome.failure = match panics.into_iter().next() {
         Some(message) if message.contains(LIVELOCK) => Some(Violation::new(Check::Bounds, message).into()),
@@ -103,7 +101,7 @@ pub(super) fn run_on(nodes: Nodes, settings: &Settings, mutations: Mutations) ->
         None => report.failure,
     };
     outcome.cpu_seconds = cpu_seconds();
-    (outcome, feedback)
+    outcome
 }
 
 fn cpu_seconds() -> f64 {
@@ -113,19 +111,14 @@ fn cpu_seconds() -> f64 {
     seconds
 }
 
-fn simulate(
-    settings: Settings,
-    mutations: Mutations,
-    nodes: Nodes,
-    certificates: Certificates,
-) -> (Outcome, Report) {
+fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Outcome, Report) {
     let Settings { seed, setup, transactions, regions, schedule, history } = settings;
     Stream::seed_all(seed);
     // The first call asks pthread for the stack's size, which madsim refuses. Every statement would then map a new stack.
     stacker::remaining_stack();
     let source: Box<dyn Source> = match &schedule {
         Some(schedule) => Box::new(Recorded::new(schedule)),
-        None => Box::new(Seeded::mutated(seed, mutations)),
+        None => Box::new(Seeded::new(seed)),
     };
     let (recorder, notes) = Recorder::new(source);
     let mut choices = Chooser::new(recorder);

@@ -8,6 +8,8 @@
 //! violated invariant stops that group, not the node (see [`Node::quarantine_stepping`]).
 
 mod grace;
+#[cfg(feature = "journal")]
+pub mod journal;
 mod pulse;
 mod routes;
 
@@ -126,6 +128,15 @@ struct Group {
     hibernating: Option<ReplicaId>,
 }
 
+/// What makes a replica take a step.
+#[derive(Clone, Copy)]
+enum Stimulus<'a> {
+    Input(&'a Input),
+    Written(WriteToken),
+    Floor(Position),
+    Heartbeat,
+}
+
 impl Node {
     /// A node without groups.
     #[must_use]
@@ -175,7 +186,7 @@ impl Node {
 
     /// [`Replica::set_floor`] for a group's replica.
     pub fn set_floor(&mut self, now: Now, group: GroupId, floor: Position) {
-        self.advance(group, |replica| replica.set_floor(now, floor));
+        self.advance(now, group, Stimulus::Floor(floor));
     }
 
     /// This node's replica of a group.
@@ -273,7 +284,7 @@ impl Node {
 
     /// [`Replica::written`] for a group's replica: for synchronous storage, and allowed while outputs are being drained.
     pub fn written(&mut self, now: Now, group: GroupId, token: WriteToken) {
-        self.advance(group, |replica| replica.written(now, token));
+        self.advance(now, group, Stimulus::Written(token));
         self.flush_heartbeats(now);
     }
 
@@ -295,9 +306,7 @@ impl Node {
         self.grace = self.grace.and_then(|grace| grace.remaining(now.monotonic));
         if self.grace.is_some() {
             let groups: Vec<_> = self.groups.keys().copied().collect();
-            return groups
-                .into_iter()
-                .for_each(|group| self.advance(group, |replica| replica.force_heartbeat(now)));
+            return groups.into_iter().for_each(|group| self.advance(now, group, Stimulus::Heartbeat));
         }
         // A step may set a deadline that is due again at once; those wait for the next tick.
         let due: Vec<_> = self
@@ -341,17 +350,24 @@ impl Node {
     }
 
     fn step(&mut self, now: Now, group: GroupId, input: &Input) {
-        self.advance(group, |replica| replica.step(now, input));
+        self.advance(now, group, Stimulus::Input(input));
     }
 
     /// Steps a replica, routes its outputs, and updates its hibernation state and its timer.
-    fn advance(&mut self, group: GroupId, step: impl FnOnce(&mut Replica)) {
+    fn advance(&mut self, now: Now, group: GroupId, stimulus: Stimulus<'_>) {
         let Some(entry) = self.groups.get_mut(&group) else {
             self.counters.unknown_group += 1;
             return;
         };
         self.stepping = Some(group);
-        step(&mut entry.replica);
+        match stimulus {
+            Stimulus::Input(input) => entry.replica.step(now, input),
+            Stimulus::Written(token) => entry.replica.written(now, token),
+            Stimulus::Floor(floor) => entry.replica.set_floor(now, floor),
+            Stimulus::Heartbeat => entry.replica.force_heartbeat(now),
+        }
+        #[cfg(feature = "journal")]
+        journal::record_step(group, now, stimulus, &entry.replica);
         for output in entry.replica.drain_outputs() {
             match output {
                 Output::Send(message) => match entry.routes.peer_of(message.to) {

@@ -69,6 +69,11 @@ impl Outputs {
         self.all.drain(..)
     }
 
+    #[cfg(feature = "journal")]
+    pub(super) fn as_slice(&self) -> &[Output] {
+        &self.all[self.taken..]
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }

@@ -555,6 +555,12 @@ impl Replica {
         }
     }
 
+    /// Its hard state, whether that is damaged, and the outputs that are not polled yet.
+    #[cfg(feature = "journal")]
+    pub(crate) fn unpublished(&self) -> (HardState, bool, &[Output]) {
+        (self.hard_state, self.damaged, self.outputs.as_slice())
+    }
+
     /// The index of the newest configuration.
     pub(super) fn configuration_index(&self) -> Index {
         self.configurations.last().expect("the base configuration is never removed").index

@@ -108,7 +108,7 @@ impl ReplicaSet {
         if let Some(commit) = commit.filter(|_| !damaged) {
             replica.restore_commit(commit);
         }
-        self.insert(id, replica, running, routes);
+        self.insert(now, id, replica, running, routes);
         damage.map_or(Ok(()), Err)
     }
 
@@ -121,10 +121,16 @@ impl ReplicaSet {
     pub fn begin(&mut self, now: Now, id: GroupId, settings: Settings, first: Restored, routes: Routes) {
         let running = Running { witness: settings.witness, ..Running::at(first.applied) };
         let replica = Replica::recover(settings, first, now).expect("an initial state is consistent");
-        self.insert(id, replica, running, routes);
+        self.insert(now, id, replica, running, routes);
     }
 
-    fn insert(&mut self, id: GroupId, replica: Replica, running: Running, routes: Routes) {
+    #[cfg_attr(
+        not(feature = "journal"),
+        expect(unused_variables, reason = "only the journal needs the time")
+    )]
+    fn insert(&mut self, now: Now, id: GroupId, replica: Replica, running: Running, routes: Routes) {
+        #[cfg(feature = "journal")]
+        kotoba_consensus::multiraft::journal::record_start(id, now, &replica);
         assert!(
             !self.is_removing(id) && !self.running.contains_key(&id),
             "{id} has one replica here at a time"

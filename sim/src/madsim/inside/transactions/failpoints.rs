@@ -39,7 +39,6 @@ use super::{
 };
 use crate::{
     choice::Topic,
-    feedback,
     history::{TrueTime, nanos},
 };
 
@@ -362,10 +361,6 @@ impl Failpoints {
 impl Probe for Failpoints {
     fn reach(&self, failpoint: Failpoint, group: GroupId) -> Waiting<()> {
         work_limit::charge();
-        feedback::visit(match failpoint {
-            Failpoint::Before(step) => 2 * step as u64,
-            Failpoint::After(step) => 2 * step as u64 + 1,
-        });
         let injection = *lock(&self.injection);
         if failpoint == Failpoint::Before(Step::LeaderTimestamp) {
             lock(&self.timestamps).leader_asks(node(), group);

@@ -7,12 +7,10 @@ use kotoba_db_cluster::{
     placement::PartitionId,
     raft::Index,
 };
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::{schema::Schema, timestamps::Timestamps};
 use crate::{
     check::{Check, Verdict, Violation},
-    feedback,
     history::TrueTime,
     serial::{
         generator::Known,
@@ -84,7 +82,6 @@ pub(super) struct Journal {
 impl Journal {
     pub(super) fn count(&mut self, situation: &'static str) {
         *self.situations.entry(situation).or_default() += 1;
-        feedback::visit(xxh3_64(situation.as_bytes()));
     }
 
     pub(super) fn fail(&mut self, check: Check, what: String) {
