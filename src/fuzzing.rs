@@ -9,10 +9,13 @@ use kotoba_consensus::{
 };
 #[cfg(feature = "node")]
 pub use kotoba_coordinator::fuzzing::{
-    DecodedMessage, decode_call, decode_fragment_rows, decode_listings, decode_read_response,
+    DecodedMessage, archive, decode_call, decode_fragment_rows, decode_listings, decode_read_response,
     decode_remote_request, decode_terminations, decode_values, encode_values, recode_read_requests,
+    recode_register,
 };
 use kotoba_db_cluster_proto::v1;
+#[cfg(all(feature = "node", not(madsim)))]
+pub use kotoba_node::backup::{Backup, FirstNode, MANIFEST, Manifest, Repartitioning};
 use kotoba_rpc::wire::consensus::{self as wire, GroupMembers, InboundPayload, WireEntry};
 use kotoba_storage::wal::EntryKind;
 

@@ -19,7 +19,10 @@
 //! | [`import_read`] | the readers of `import` | `export`, other encodings, graphs with known contents |
 //! | [`txn_decode`] | transaction messages between nodes | encoding again, other page sizes, other replicas |
 //! | [`service_decode`] | a service's packets, client protocol, entries, snapshots and files | no harm from a client |
+//! | [`backup_decode`] | archives, backups and registers | bounded memory; round trips |
 
+#[cfg(feature = "backup_decode")]
+pub mod backup_decode;
 #[cfg(feature = "bolt_talk")]
 pub mod bolt_talk;
 #[cfg(any(feature = "cypher_run", feature = "txn_decode"))]
@@ -29,9 +32,12 @@ mod budget;
 mod choices;
 #[cfg(feature = "cypher_run")]
 pub mod cypher_run;
+#[cfg(any(feature = "backup_decode", feature = "service_decode"))]
+mod edit;
 #[cfg(feature = "graph_ops")]
 pub mod graph_ops;
 #[cfg(any(
+    feature = "backup_decode",
     feature = "cypher_run",
     feature = "import_read",
     feature = "service_decode",
@@ -140,6 +146,13 @@ pub const TARGETS: &[Target] = &[
         situations: service_decode::SITUATIONS,
         bytes_max: 1024,
     },
+    #[cfg(feature = "backup_decode")]
+    Target {
+        name: "backup_decode",
+        run: backup_decode::run,
+        situations: backup_decode::SITUATIONS,
+        bytes_max: 1024,
+    },
 ];
 
 #[cfg(test)]
@@ -171,7 +184,7 @@ mod tests {
         }
     }
 
-    /// `wire_decode` needs the generated protobuf code, whose crate also holds the gRPC services. The other two fuzz
+    /// `wire_decode` needs the generated protobuf code, whose crate also holds the gRPC services. The others fuzz
     /// private parts of the node.
     #[test]
     fn only_targets_that_need_it_depend_on_tonic() {
@@ -184,7 +197,8 @@ mod tests {
             assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
             let crates = String::from_utf8_lossy(&tree.stdout);
             let has_tonic = crates.lines().any(|line| line.starts_with("tonic "));
-            let needs_tonic = matches!(target.name, "wire_decode" | "import_read" | "txn_decode");
+            let needs_tonic =
+                matches!(target.name, "wire_decode" | "backup_decode" | "import_read" | "txn_decode");
             assert_eq!(has_tonic, needs_tonic, "{} depends on:\n{crates}", target.name);
         }
     }

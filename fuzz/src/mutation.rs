@@ -29,6 +29,7 @@ macro_rules! mutation_tests {
 
 // Runs per target: together about ten CPU seconds in a debug build.
 mutation_tests! {
+    backup_decode if "backup_decode": 30,
     bolt_talk if "bolt_talk": 20_000,
     cypher_run if "cypher_run": 200,
     graph_ops if "graph_ops": 1_000,

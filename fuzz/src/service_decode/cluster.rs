@@ -6,7 +6,11 @@ use std::{
     time::Duration,
 };
 
-use kotoba_db_cluster::{host::Storage, service::*, storage::wal::MemDisk};
+use kotoba_db_cluster::{
+    host::Storage,
+    service::{BoxFuture, Bytes, CallError, Disks, GroupId, Network, Output, ReplicaId, Service, Settings},
+    storage::wal::MemDisk,
+};
 
 use super::{
     forger::{Forger, Site},
@@ -87,7 +91,7 @@ impl Cluster {
         while let Some((service, storage)) = &mut self.members[at] {
             match service.poll(self.now) {
                 None => return,
-                Some(Output::Send { to, packet }) => self.deliver(to, packet),
+                Some(Output::Send { to, packet }) => self.deliver(to, &packet),
                 Some(Output::Task(task)) => service.complete(storage.run(task)),
                 Some(Output::Apply(task)) => service.complete_apply(task.run()),
                 Some(Output::Reply { .. } | Output::Done { .. } | Output::Event(_)) => {}
@@ -95,11 +99,11 @@ impl Cluster {
         }
     }
 
-    fn deliver(&mut self, to: ReplicaId, packet: Vec<u8>) {
+    fn deliver(&mut self, to: ReplicaId, packet: &[u8]) {
         let Some(Some((service, _))) = self.members.get_mut(to.0 as usize) else { return };
         let (&kind, sealed) = packet.split_last().expect("a packet has a kind");
         let forged = match kind {
-            HOST_PACKET => packet.clone(),
+            HOST_PACKET => packet.to_vec(),
             _ => [self.forger.pass_sealed(Site::Packet, sealed), vec![kind]].concat(),
         };
         let (is_forged, result) = (forged != packet, service.receive(forged));

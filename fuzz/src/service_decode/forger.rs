@@ -1,10 +1,8 @@
 //! Edits the bytes that pass one site.
 
-use crate::choices::Choices;
+use crate::{choices::Choices, edit::Edit};
 
 const EDITS_MAX: usize = 6;
-/// The largest number as a varint.
-const HUGE: [u8; 10] = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Site {
@@ -17,17 +15,10 @@ pub(super) enum Site {
     Row,
 }
 
-struct Edit {
-    /// It applies to the nth bytes that pass.
-    nth: u64,
-    offset: usize,
-    removed: usize,
-    inserted: Vec<u8>,
-}
-
 pub(super) struct Forger {
     pub(super) site: Site,
-    edits: Vec<Edit>,
+    /// Each applies to the nth bytes that pass.
+    edits: Vec<(u64, Edit)>,
     passed: u64,
 }
 
@@ -39,27 +30,17 @@ impl Forger {
         let (site, passes) = sites[choices.place(sites.len())];
         let mut edits = Vec::new();
         while edits.len() < EDITS_MAX && !choices.are_over() {
-            let (nth, offset) = (choices.below(passes), choices.place(256));
-            let (removed, inserted) = match choices.below(4) {
-                0 => (1, vec![choices.below(256) as u8]),
-                1 => (1, HUGE.to_vec()),
-                2 => (choices.place(8), choices.bytes(8).to_vec()),
-                _ => (usize::MAX, choices.bytes(64).to_vec()),
-            };
-            edits.push(Edit { nth, offset, removed, inserted });
+            edits.push((choices.below(passes), Edit::new(choices, 256)));
         }
         Self { site, edits, passed: 0 }
     }
 
     pub(super) fn pass(&mut self, site: Site, mut bytes: Vec<u8>) -> Vec<u8> {
         if site == self.site {
-            for edit in self.edits.iter().filter(|edit| edit.nth == self.passed) {
-                let from = edit.offset % (bytes.len() + 1);
-                bytes.splice(
-                    from..from.saturating_add(edit.removed).min(bytes.len()),
-                    edit.inserted.iter().copied(),
-                );
-            }
+            self.edits
+                .iter()
+                .filter(|(nth, _)| *nth == self.passed)
+                .for_each(|(_, edit)| edit.apply(&mut bytes));
             self.passed += 1;
         }
         bytes

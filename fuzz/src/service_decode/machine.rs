@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use kotoba_db_cluster::service::{application::Application, *};
+use kotoba_db_cluster::service::{
+    ApplyError, Commit, Context, Index, Serialized, SnapshotError, SnapshotReader, TimerId,
+    application::Application, deserialize,
+};
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 

@@ -233,17 +233,26 @@ impl Catalog {
         let read = |segment: Segment| async move { (segment, self.folder.head(segment).await) };
         let mut heads =
             stream::iter([&self.segments[..], &self.idle].concat()).map(read).buffered(CONCURRENT_REQUESTS);
-        let mut parts = Vec::new();
+        let mut part_counts = Vec::new();
         while let Some((segment, head)) = heads.next().await {
             progress();
             note(head.and_then(|head| {
-                parts.extend((0..head.parts).map(|number| Part(segment.end, number)));
+                part_counts.push((segment.end, head.parts));
                 require(head.previous).and(require(head.previous_erasures))
             }))?;
         }
-        for part in parts {
-            progress();
-            note(self.folder.read(part).await.map(drop))?;
+        for (end, count) in part_counts {
+            for number in 0..count {
+                progress();
+                let read = self.folder.read(Part(end, number)).await.map(drop);
+                // A head may claim billions of parts, so of those beyond the listed ones only the first is reported.
+                let is_last =
+                    read.is_err() && self.parts.range((end, number)..=(end, u32::MAX)).next().is_none();
+                note(read)?;
+                if is_last {
+                    break;
+                }
+            }
         }
         Ok(problems)
     }

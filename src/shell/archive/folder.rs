@@ -111,7 +111,7 @@ impl Folder {
         unusable(format!("the archive's object {} is missing", self.key(name)))
     }
 
-    fn damaged(&self, name: impl Display) -> ClusterError {
+    pub(crate) fn damaged(&self, name: impl Display) -> ClusterError {
         unusable(format!("the archive's object {} is damaged, or of a later version", self.key(name)))
     }
 

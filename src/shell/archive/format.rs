@@ -233,12 +233,14 @@ pub(crate) fn checksum(key: &str, bytes: &[u8]) -> blake3::Hash {
     blake3::keyed_hash(blake3::hash(key.as_bytes()).as_bytes(), bytes)
 }
 
-pub(crate) fn pack(key: &str, payload: &[u8]) -> Vec<u8> {
+/// The object with a payload.
+pub fn pack(key: &str, payload: &[u8]) -> Vec<u8> {
     let compressed = lz4_flex::block::compress_prepend_size(payload);
     [MAGIC, checksum(key, &compressed).as_bytes(), &compressed].concat()
 }
 
-pub(crate) fn unpack(key: &str, object: &[u8]) -> Option<Vec<u8>> {
+/// The payload of an object, unless that is damaged.
+pub fn unpack(key: &str, object: &[u8]) -> Option<Vec<u8>> {
     let (sum, compressed) = object.strip_prefix(MAGIC)?.split_first_chunk::<32>()?;
     let size = u32::from_le_bytes(*compressed.first_chunk()?) as usize;
     (checksum(key, compressed) == *sum && size <= PAYLOAD_BYTES_MAX)

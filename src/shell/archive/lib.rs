@@ -29,7 +29,7 @@ pub use self::{
     erasure_log::{ErasureLog, PendingErasure},
     expiry::{Cutoff, Expiry},
     folder::{CHECKPOINT, Folder, UNFINISHED},
-    format::{Checkpoint, Kind, Metadata, Segment},
+    format::{Checkpoint, Kind, Metadata, Segment, pack, unpack},
     restore::Fetched,
     sweeper::Sweeper,
     upkeep::{Base, Chore, Situation, Upkeep},

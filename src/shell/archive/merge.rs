@@ -111,7 +111,7 @@ impl<'d> Merger<'d> {
                         placeholder.index = 0;
                         self.push(&placeholder, Timestamp::ZERO)?;
                     }
-                    self.note(&version);
+                    self.note(&version)?;
                     let removal = self.removals.entry(version.identity()).or_default();
                     if version.outline()?.is_deletion {
                         removal.deleted_below = removal.deleted_below.max(version.index);
@@ -133,13 +133,21 @@ impl<'d> Merger<'d> {
         Ok(())
     }
 
-    fn note(&mut self, version: &Version) {
+    fn note(&mut self, version: &Version) -> Result<(), ClusterError> {
+        // The restored log continues above it.
+        if version.index > u64::MAX / 2 {
+            return Err(unusable(format!(
+                "the archive has a version of {} with an impossible log index",
+                version.identity()
+            )));
+        }
         self.last_index = self.last_index.max(version.index);
         self.next_id = self.next_id.max(version.id.map_or(0, numeric_id::serial_after));
+        Ok(())
     }
 
     fn push(&mut self, version: &Version, floor: Timestamp) -> Result<(), ClusterError> {
-        self.note(version);
+        self.note(version)?;
         push(
             &mut self.by_source,
             &[version.node().digest(), &version.entity, &(!version.index).to_be_bytes()],
@@ -293,8 +301,11 @@ impl Output {
         floor: Timestamp,
     ) -> Result<(), ClusterError> {
         if outline.endpoints.is_none() {
-            let (node, generations) =
-                (version.node(), outline.generation + u64::from(outline.is_deletion)..last_generation + 1);
+            let (node, generations) = (
+                version.node(),
+                outline.generation.saturating_add(outline.is_deletion.into())
+                    ..last_generation.saturating_add(1),
+            );
             let lifetime = self.source.insert(Lifetime { node, generations, floor });
             push(&mut self.by_target, &[node.digest(), &[0]], &JoinRecord::Node(lifetime.clone()))?;
         }

@@ -3,6 +3,7 @@
 use std::{ops::Range, path::Path};
 
 use futures_util::future::try_join_all;
+use kotoba_base::limits::PARTITIONS_MAX;
 use kotoba_graph::history::Retention;
 use kotoba_node::{
     backup::{Manifest, rewind_schema, write_anchors},
@@ -87,6 +88,9 @@ impl Catalog {
                     later = head.metadata;
                 }
             }
+        }
+        if !(1..=PARTITIONS_MAX).contains(&metadata.partitions) {
+            return Err(self.folder.damaged(before));
         }
         let (partitions, erased) = merger.finish(partitions.unwrap_or(metadata.partitions), progress)?;
 

@@ -360,3 +360,16 @@ async fn a_verification_does_not_report_what_an_expiry_deletes_meanwhile() {
     whole.expiry(cutoff_at(whole.full_backups().next_back().unwrap())).run(&|| ()).await.unwrap();
     assert_eq!(whole.verify(&|| ()).await.unwrap(), BTreeSet::new());
 }
+
+#[tokio::test]
+async fn a_head_with_impossible_counts_is_refused() {
+    for (parts, partitions) in [(u32::MAX, 1), (0, 0), (0, u32::MAX)] {
+        let catalog = catalog(archive().await).await;
+        let full = catalog.full_backups().next_back().unwrap();
+        let mut head = catalog.folder.head(full).await.unwrap();
+        (head.parts, head.metadata.partitions) = (parts, partitions);
+        catalog.folder.write_head(full, &head).await.unwrap();
+        assert_eq!(catalog.verify(&|| ()).await.unwrap().len(), usize::from(parts > 0));
+        assert_eq!(restore(&catalog, full.end.0).await.unwrap_err().code(), ErrorCode::Backup);
+    }
+}

@@ -1,9 +1,17 @@
-//! The codecs of transaction messages, opened to the fuzz targets. `None` means that the codec refuses its input.
+//! The codecs of transaction messages and of registers, opened to the fuzz targets. `None` means that the codec refuses its input.
 
+pub use kotoba_archive as archive;
+use kotoba_archive::ErasureLog;
 use kotoba_db_cluster_proto::v1;
-use kotoba_isolation::values;
-use kotoba_placement::PartitionId;
-use kotoba_query::Value;
+use kotoba_graph::history::Retention;
+use kotoba_isolation::{
+    constraints::{catalogue::Catalogue, schema_history::SchemaHistory},
+    values,
+};
+use kotoba_node::{peers::MemberKeys, users::Accounts};
+use kotoba_placement::{PartitionId, Register, Registers};
+use kotoba_query::{Value, gds::Catalog};
+use kotoba_rpc::types::settings::ClusterSettings;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -102,6 +110,25 @@ pub fn decode_listings(bytes: &[u8]) -> Option<DecodedMessage> {
 #[must_use]
 pub fn decode_terminations(bytes: &[u8]) -> Option<DecodedMessage> {
     decode::<Terminations>(bytes).map(|(_, message)| message)
+}
+
+/// Decodes the value of a register, and encodes it again.
+#[must_use]
+pub fn recode_register(register: Register, bytes: &[u8]) -> Option<Vec<u8>> {
+    Some(match register {
+        Register::Catalogue => Catalogue::decode(bytes).ok()?.encode(),
+        Register::Users => Accounts::decode(bytes).ok()?.encode(),
+        Register::Retention => Retention::decode(bytes)?.encode(),
+        Register::Settings => ClusterSettings::decode(bytes).encode(),
+        Register::SchemaHistory => SchemaHistory::decode(bytes).ok()?.encode(),
+        Register::NamedGraphs => Catalog::decode(bytes, 0)?.encode(),
+        Register::Erasures => ErasureLog::decode(bytes).ok()?.encode(),
+        Register::MemberKeys => {
+            let mut registers = Registers::default();
+            registers.set(register, bytes.to_vec());
+            MemberKeys::of(&registers).ok()?.encode()
+        }
+    })
 }
 
 fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<(T, DecodedMessage)> {

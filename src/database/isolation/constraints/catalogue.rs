@@ -92,9 +92,13 @@ impl Catalogue {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
-        let unreadable =
-            |_| ClusterError::new(ErrorCode::Internal, "the catalogue of indexes cannot be read");
+        let error = || ClusterError::new(ErrorCode::Internal, "the catalogue of indexes cannot be read");
+        let unreadable = |_| error();
         let (mut catalogue, rest) = postcard::take_from_bytes::<Self>(bytes).map_err(unreadable)?;
+        // Restores and schema changes raise the version.
+        if catalogue.version > u64::MAX / 2 {
+            return Err(error());
+        }
         if !rest.is_empty() {
             let (rules, rest) = postcard::take_from_bytes::<Vec<Rule>>(rest).map_err(unreadable)?;
             catalogue.rules.extend(rules.into_iter().map(|rule| Rule { is_of_relationships: true, ..rule }));
