@@ -152,6 +152,8 @@ topics! {
         Listed,
         /// Whether the leader of a hibernating group goes down.
         Silent,
+        /// Which memory reservations are refused.
+        Memory,
     }
 }
 

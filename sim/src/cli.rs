@@ -67,7 +67,7 @@ enum Command {
     Corpus(corpus::Arguments),
     /// Measure the whole program in three regions, 40 and 120 ms apart, and through the loss of each.
     Regions(regions::Arguments),
-    /// Count the messages of a statement in clusters of several sizes.
+    /// Count the messages, flushes and conflicts of a statement in clusters of several sizes.
     Scaling(scaling::Arguments),
     /// Check that clients of the whole program ride through one lasting fault of a node or link.
     Availability(availability::Arguments),

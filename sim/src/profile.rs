@@ -290,30 +290,30 @@ impl Profile {
     }
 
     fn break_clocks(&mut self, clocks: Clocks) {
-        match clocks {
-            Clocks::Sound => {}
-            Clocks::Drifting => {
-                self.clock.drift_ppm = 333_000;
-                self.clock.lease = self.clock.lease.map(|terms| LeaseSettings { drift_ppm: 0, ..terms });
-            }
-            Clocks::FalseWall => {
-                // Only log-based leases read wall clocks, and only on a leader that may not commit yet. So leaders are deposed in quick
-                // succession, with no other faults.
-                let calm = Self::draw(&mut Chooser::calm(), Scale::Drawn);
-                self.process = ProcessFaults { depositions: 1, ..calm.process };
-                (self.network, self.disk) = (calm.network, calm.disk);
-                (self.late, self.late_reads) = (calm.late, calm.late_reads);
-                (self.hosts, self.witnesses, self.lone_copy) = (self.hosts.max(3), 0, false);
-                self.fault_every = self.election / 20;
-                (self.clients, self.think) = (4, Duration::from_millis(40));
-                self.leased_reads = 900;
-                let election = u32::try_from(self.election.as_millis()).expect("short");
-                let promise = Promise::from_millis(election / 3).expect("short");
-                let drift_ppm = self.clock.drift_ppm;
-                let lease = Some(LeaseSettings { promise, drift_ppm, kind: LeaseKind::Log });
-                self.clock = ClockFaults { drift_ppm, jumps: 0, wall: true, false_wall: true, lease };
-            }
+        if clocks == Clocks::Sound {
+            return;
         }
+        // A wrong clock matters only while a deposed leader holds a lease. So leaders are deposed in quick succession, with no other faults.
+        let calm = Self::draw(&mut Chooser::calm(), Scale::Drawn);
+        self.process = ProcessFaults { depositions: 1, ..calm.process };
+        (self.network, self.disk) = (calm.network, calm.disk);
+        (self.late, self.late_reads) = (calm.late, calm.late_reads);
+        (self.hosts, self.witnesses, self.lone_copy) = (self.hosts.max(3), 0, false);
+        self.fault_every = self.election / 20;
+        (self.clients, self.think) = (4, Duration::from_millis(40));
+        self.leased_reads = 900;
+        let election = u32::try_from(self.election.as_millis()).expect("short");
+        let promise = Promise::from_millis(election / 3).expect("short");
+        self.clock = if clocks == Clocks::Drifting {
+            let kind = self.clock.lease.map_or(LeaseKind::Promises, |lease| lease.kind);
+            let lease = Some(LeaseSettings { promise, drift_ppm: 0, kind });
+            ClockFaults { drift_ppm: 333_000, jumps: 0, wall: false, false_wall: false, lease }
+        } else {
+            // Only log-based leases read wall clocks.
+            let drift_ppm = self.clock.drift_ppm;
+            let lease = Some(LeaseSettings { promise, drift_ppm, kind: LeaseKind::Log });
+            ClockFaults { drift_ppm, jumps: 0, wall: true, false_wall: true, lease }
+        };
     }
 
     /// Draws a profile.

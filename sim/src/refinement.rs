@@ -1,8 +1,10 @@
-//! Checks that every step of every replica is allowed by the [specification of Raft](kotoba_spec::raft).
+//! Checks that every step of every replica and of every two-phase commit is allowed by the [specifications](kotoba_spec).
 //!
 //! The core records its steps in a [journal](kotoba_db_cluster::multiraft::journal). This module maps each step's outputs to actions of the
 //! specification, and then compares the two states. So a step without evidence fails even if it does no damage.
 
+#[cfg(feature = "database")]
+mod commit;
 mod replica;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,19 +26,29 @@ pub(crate) struct Refinement {
     clusters: BTreeMap<ReplicaId, u32>,
     /// The replicas that have lost their disks, and not started since.
     wiped: BTreeSet<(GroupId, ReplicaId)>,
+    #[cfg(feature = "database")]
+    commits: commit::Commits,
 }
 
 /// Starts this thread's journal.
 impl Default for Refinement {
     fn default() -> Self {
         journal::set_recording(true);
-        Self { groups: BTreeMap::new(), clusters: BTreeMap::new(), wiped: BTreeSet::new() }
+        Self {
+            groups: BTreeMap::new(),
+            clusters: BTreeMap::new(),
+            wiped: BTreeSet::new(),
+            #[cfg(feature = "database")]
+            commits: commit::Commits::default(),
+        }
     }
 }
 
 impl Refinement {
     /// Checks the steps since the last call. On a damaged disk, a replica may restart without some of its durable writes.
     pub(crate) fn check(&mut self, is_damaged: bool) -> Verdict {
+        #[cfg(feature = "database")]
+        self.commits.check()?;
         journal::take::<Step>().iter().try_for_each(|step| {
             let cluster = self.clusters.get(&step.id).copied().unwrap_or_default();
             let was_wiped = self.wiped.remove(&(step.group, step.id));

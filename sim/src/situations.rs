@@ -234,6 +234,8 @@ situations! {
     CoordinatorDied = "coordinators-died",
     /// An edge was written while its target was deleted.
     EdgeRefused = "edges-refused-after-the-write",
+    /// A statement or a commit was refused a memory reservation.
+    MemoryRefused = "reservations-refused",
     /// The checker found a linearization of the run's history.
     Explained = "histories-explained",
     /// The linearizability check ran out of steps without a verdict.
@@ -256,7 +258,8 @@ impl Situation {
             | Self::LockedRowRead
             | Self::LocksRemoved
             | Self::CoordinatorDied
-            | Self::EdgeRefused => None,
+            | Self::EdgeRefused
+            | Self::MemoryRefused => None,
             // 0.36% of seeds.
             Self::ReadInherited => Some(10_000),
             // 1.5% to 5% of seeds.

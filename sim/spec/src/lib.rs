@@ -6,6 +6,29 @@
 
 #![forbid(unsafe_code)]
 
+/// Defines the enum `Rule` from the name and the text of each precondition.
+macro_rules! rules {
+    ($($name:ident $text:literal,)*) => {
+        /// A precondition of an action.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum Rule {
+            $(#[doc = $text] $name,)*
+        }
+
+        impl Rule {
+            /// All preconditions.
+            pub const ALL: &'static [Self] = &[$(Self::$name),*];
+        }
+
+        impl std::fmt::Display for Rule {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str(match self { $(Self::$name => $text,)* })
+            }
+        }
+    };
+}
+
+pub mod commit;
 pub mod raft;
 
 /// Why an action is not a step of a specification. `R` names its preconditions, and `P` its properties.

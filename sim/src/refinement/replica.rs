@@ -222,10 +222,10 @@ impl Mapping<'_> {
                 self.raft.flush(id, self.process.writes.drain(..done).map(|(_, states)| states).sum());
             }
             Input::Persisted { token, result: Err(_) } => {
-                self.process.writes.retain(|(known, _)| known < token)
+                self.process.writes.retain(|(known, _)| known < token);
             }
             Input::Read { read, mode } => {
-                _ = self.process.reads.insert(*read, (self.raft.begin_read(), *mode))
+                _ = self.process.reads.insert(*read, (self.raft.begin_read(), *mode));
             }
             Input::Message { message: Message { term, body: Body::Heartbeat(heartbeat), .. }, .. } => {
                 if let Some(promise) = heartbeat.promise {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{cluster, world::World};
-use crate::{check::Verdict, choice::Topic};
+use crate::{check::Verdict, choice::Topic, refinement::Refinement};
 
 /// Far more steps than any run needs that makes progress.
 const STEPS_MAX: u64 = 300_000;
@@ -35,7 +35,7 @@ impl Sim {
 
     /// Runs all tasks until `main` ends or a check fails.
     pub(crate) fn block_on(&self, main: impl Future<Output = ()> + 'static) -> Verdict {
-        let main = self.spawn(|_| main);
+        let (main, mut refinement) = (self.spawn(|_| main), Refinement::default());
         let (mut ready, mut sleeping) = (VecDeque::<Task>::new(), BTreeMap::<(u64, u64), Task>::new());
         while main.get().is_none() {
             let now = self.with(World::tick);
@@ -59,6 +59,7 @@ impl Sim {
                     steps => drop(sleeping.insert((now + steps, now), task)),
                 }
             }
+            refinement.check(false)?;
             self.with(|world| world.violation.take()).map_or(Ok(()), Err)?;
         }
         Ok(())

@@ -83,7 +83,8 @@ pub(crate) const EXPECTED: [(Situation, u64); 18] = [
     (Situation::EdgeRefused, 1_000),
 ];
 
-pub(crate) const EXPECTED_OF_CYPHER: [Situation; 5] = [
+pub(crate) const EXPECTED_OF_CYPHER: [Situation; 6] = [
+    Situation::MemoryRefused,
     Situation::Elected,
     Situation::WriteAnswered,
     Situation::TransactionCommitted,

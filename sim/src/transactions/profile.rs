@@ -79,6 +79,8 @@ pub(crate) struct Profile {
     /// Proposals of a leader's cleanup that miss their deadline.
     pub(crate) failed_cleanups: u32,
     pub(crate) coordinator_crashes: u32,
+    /// Statements and commits of Cypher that are refused memory.
+    pub(crate) refusals: u32,
     pub(crate) stalls: u32,
     pub(crate) delays: u32,
     pub(crate) duplicates: u32,
@@ -125,6 +127,7 @@ impl Profile {
             overtaken_commits: if choices.chance(topic, 63, 250) { 400 } else { 0 },
             failed_cleanups: if choices.chance(topic, 64, 250) { 400 } else { 0 },
             coordinator_crashes: choices.one_of(topic, 16, &[0, 20, 80]),
+            refusals: if choices.chance(topic, 66, 250) { 400 } else { 0 },
             delays: choices.one_of(topic, 17, &[0, 40, 150]),
             duplicates: choices.one_of(topic, 18, &[0, 50, 300]),
             lost_responses: choices.one_of(topic, 19, &[0, 30, 120]),

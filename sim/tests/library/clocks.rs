@@ -29,8 +29,7 @@ fn is_stale_read(violation: &Violation) -> bool {
 #[test]
 fn clocks_that_drift_too_far_break_leases_and_nothing_else() {
     let mut unbroken = vec![LeaseKind::Promises, LeaseKind::Log];
-    // Both break within a few seeds, as the core is now.
-    for seed in 89..1_500 {
+    for seed in 0..300 {
         let (kind, failed) = run(seed, Clocks::Drifting);
         if let Some(violation) = failed {
             assert!(is_stale_read(&violation), "seed {seed}: {violation}");

@@ -17,7 +17,10 @@ use alloc::{
 use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::GroupId;
 
-use super::{Attempt, Decision, Entry, Holder, Outcome, ReadKeys, Timestamp};
+use super::{
+    Attempt, Decision, Entry, Holder, Outcome, ReadKeys, Timestamp,
+    journal::{self, Event, Step},
+};
 
 /// A transaction that is ready to commit.
 #[derive(Clone, Debug)]
@@ -200,6 +203,8 @@ impl<W: Clone, R> Coordinator<W, R> {
     #[must_use]
     pub fn with_staging(plan: Plan<W>, staging: &Staging<W>) -> Self {
         let Plan { attempt, from, primary, writes, reads } = plan;
+        let counts = writes.iter().map(|(partition, writes)| (*partition, writes.len()));
+        journal::record(|| Event::Coordinator(attempt, Step::Begin(counts.collect())));
         let parts =
             writes.into_iter().map(|(partition, writes)| (partition, PartitionWrites::new(writes, staging)));
         let parts: BTreeMap<_, _> = parts.filter(|(_, part)| !part.chunks.is_empty()).insert_all();
@@ -295,6 +300,7 @@ impl<W: Clone, R> Coordinator<W, R> {
             return;
         }
         self.phase = Phase::Validating(at);
+        self.record(Step::ReceiveTimestamp(at));
         if mutant!(CommitTimestampBeforeLocks)
             && self.one_phase.is_none()
             && !self.parts.values().all(PartitionWrites::is_locked)
@@ -383,6 +389,13 @@ impl<W: Clone, R> Coordinator<W, R> {
             (Purpose::Forget, _) => {}
         }
         self.resolve_next();
+    }
+
+    /// Journals a step, unless it belongs to a one-phase commit.
+    fn record(&self, step: Step) {
+        if self.one_phase.is_none() {
+            journal::record(|| Event::Coordinator(self.attempt, step));
+        }
     }
 
     fn part(&mut self, partition: GroupId) -> &mut PartitionWrites<W> {
@@ -477,6 +490,7 @@ impl<W: Clone, R> Coordinator<W, R> {
 
     fn allocate_timestamp(&mut self) {
         self.phase = Phase::Allocating;
+        self.record(Step::RequestTimestamp);
         self.outputs.push_back(Output::AllocateTimestamp);
     }
 
@@ -500,6 +514,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         {
             let others = self.parts.keys().copied().filter(|partition| *partition != self.primary).collect();
             self.phase = Phase::Committing;
+            self.record(Step::RequestCommit(at));
             self.propose(
                 self.primary,
                 Entry::Commit { attempt: self.attempt, at, others },
@@ -519,6 +534,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// Answers the client, and begins the cleanup.
     fn end(&mut self, decision: Decision) {
         self.phase = Phase::Ending(decision);
+        self.record(Step::Answer(decision));
         self.outputs.push_back(Output::Answer(decision));
         // The commit or abort entry has already resolved one page at the primary.
         let primary = self.part(self.primary);

@@ -34,6 +34,8 @@ mod conflict;
 mod coordinator;
 mod fence;
 mod footprint;
+#[doc(hidden)]
+pub mod journal;
 mod leadership;
 mod lock_resolver;
 mod lock_table;

@@ -8,12 +8,13 @@ use std::cell::Cell;
 
 thread_local! {
     static SEED: Cell<u64> = const { Cell::new(0) };
+    static REFUSALS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// The multiples of its least value that a bound may become. `None` leaves it alone: one small bound can hide another.
 const FACTORS: [Option<u64>; 8] = [Some(1), Some(1), Some(2), Some(3), Some(6), None, None, None];
 
-/// Restores the previous bounds when it is dropped.
+/// Restores the previous bounds and ends all refusals when it is dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Guard(u64);
@@ -32,7 +33,19 @@ pub fn are_shrunk() -> bool {
 impl Drop for Guard {
     fn drop(&mut self) {
         SEED.set(self.0);
+        REFUSALS.set(0);
     }
+}
+
+/// Sets which of this thread's next memory reservations are refused: one for each bit, from the lowest. Returns the bits that were left.
+pub fn refuse(reservations: u64) -> u64 {
+    REFUSALS.replace(reservations)
+}
+
+/// Whether the next memory reservation is refused.
+#[must_use]
+pub fn is_refused() -> bool {
+    REFUSALS.replace(REFUSALS.get() >> 1) & 1 == 1
 }
 
 /// FNV-1a. Bounds are told apart by name, so all uses of one constant agree.

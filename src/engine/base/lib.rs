@@ -38,6 +38,16 @@ macro_rules! mutant {
     };
 }
 
+/// Whether a simulation refuses the next memory reservation (see `bounds.rs`).
+#[inline]
+#[must_use]
+pub fn is_reservation_refused() -> bool {
+    cfg_select! {
+        all(feature = "model", feature = "std") => bounds::is_refused(),
+        _ => false,
+    }
+}
+
 /// An internal bound that a simulation may shrink (see `bounds.rs`).
 #[cfg(not(all(feature = "model", feature = "std")))]
 #[macro_export]

@@ -1,26 +1,5 @@
 //! The preconditions and the properties. Sections are those of Ongaro's thesis, *Consensus: Bridging Theory and Practice* (2014).
 
-macro_rules! rules {
-    ($($name:ident $text:literal,)*) => {
-        /// A precondition of an action.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        pub enum Rule {
-            $(#[doc = $text] $name,)*
-        }
-
-        impl Rule {
-            /// All preconditions.
-            pub const ALL: &'static [Self] = &[$(Self::$name),*];
-        }
-
-        impl std::fmt::Display for Rule {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str(match self { $(Self::$name => $text,)* })
-            }
-        }
-    };
-}
-
 rules! {
     TermsRise "A replica's term only rises (section 3.3).",
     OneVote "A replica votes for one candidate in a term (3.4).",

@@ -40,6 +40,8 @@ pub(super) const DATA: &str = "/data";
 const SEGMENT_BYTES: u64 = 4 << 20;
 const SHRUNK_SEGMENT_BYTES: u64 = 64 << 10;
 const STORE_CACHE_BYTES: usize = 4 << 20;
+/// How often a node's health and load are sampled. Shorter than the detector's tick, so that no verdict is missed.
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 const WATCH_INTERVAL: Duration = Duration::from_millis(5);
 
 /// All nodes of a run.
@@ -85,6 +87,17 @@ pub(super) struct Machine {
     /// How many of its processes have ended.
     exits: Arc<Mutex<u64>>,
     forgets_peers: Arc<Mutex<bool>>,
+    load: Arc<Mutex<Load>>,
+}
+
+/// The latest sample of a node's transactions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Load {
+    pub(super) transactions: usize,
+    /// The memory that they have reserved.
+    pub(super) bytes: usize,
+    /// Commits that a conflict has aborted since the node started.
+    pub(super) conflicts: u64,
 }
 
 /// What a node's next start finds in its store.
@@ -117,6 +130,10 @@ pub(super) fn has_small_storage(profile: &Profile) -> bool {
 }
 
 impl Machine {
+    pub(super) fn load(&self) -> Load {
+        *lock(&self.load)
+    }
+
     /// Damages the store of a stopped node.
     pub(super) fn damage_store(&self, damage: Vec<StoreDamage>) {
         *lock(&self.store_damage) = damage;
@@ -166,11 +183,13 @@ impl Cluster {
         let mut nodes = Vec::new();
         for (number, &address) in (1..).zip(&addresses) {
             let stop = Arc::new(Notify::new());
-            let (store_damage, forgets_peers) = (PendingDamage::default(), Arc::default());
+            let (store_damage, forgets_peers, load) =
+                (PendingDamage::default(), Arc::default(), Arc::default());
             let settings = Stream::named(&format!("settings of node {number}"));
             let plan = Plan {
                 store_damage: Arc::clone(&store_damage),
                 forgets_peers: Arc::clone(&forgets_peers),
+                load: Arc::clone(&load),
                 small: has_small_storage(profile).then(|| SmallStorage::draw(settings.clone())),
                 settings,
                 auditor: auditor.clone(),
@@ -196,6 +215,7 @@ impl Cluster {
                 store_damage,
                 exits: Arc::default(),
                 forgets_peers,
+                load,
             });
         }
         let states = Mutex::new(vec![State::Up; nodes.len()]);
@@ -464,6 +484,7 @@ pub(super) fn address(number: u8) -> SocketAddr {
 /// What a node is started with.
 #[derive(Clone)]
 struct Plan {
+    load: Arc<Mutex<Load>>,
     forgets_peers: Arc<Mutex<bool>>,
     store_damage: PendingDamage,
     small: Option<SmallStorage>,
@@ -488,7 +509,7 @@ async fn live(plan: Plan) {
                 biased;
                 () = node.until_ended() => {}
                 () = plan.stop.notified() => {}
-                () = plan.alarms.follow(plan.number, &node) => {}
+                () = sample(&plan, &node) => {}
             }
             node.stop().await
         }
@@ -498,6 +519,16 @@ async fn live(plan: Plan) {
         tracing::info!(target: "kotoba_sim", "n{} ended: {error}", plan.number);
         let at = TimeHandle::current().elapsed();
         lock(&plan.troubles).push(format!("at {at:?}, n{}: {error}", plan.number));
+    }
+}
+
+/// Samples a node for as long as it runs.
+async fn sample(plan: &Plan, node: &KotobaCluster) {
+    loop {
+        plan.alarms.record(plan.number, &node.health_problems());
+        let (held, conflicts) = node.load().unwrap_or_default();
+        *lock(&plan.load) = Load { transactions: held.transactions, bytes: held.bytes, conflicts };
+        madsim::time::sleep(SAMPLE_INTERVAL).await;
     }
 }
 

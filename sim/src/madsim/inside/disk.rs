@@ -71,6 +71,8 @@ pub(super) enum Full {
 pub(super) struct Figures {
     /// Writes and flushes.
     pub(super) operations: u64,
+    /// Flushes.
+    pub(super) syncs: u64,
     /// Flushes that were made to fail.
     pub(super) failed_syncs: u64,
     /// Writes refused for want of room.
@@ -531,6 +533,7 @@ impl Machine {
         self.pass_trap_on(Operation::Flush, file)?;
         // A crash inside a flush strikes before it is done.
         self.operate()?;
+        self.figures.syncs += 1;
         if self.failing_syncs > 0 {
             self.failing_syncs -= 1;
             self.figures.failed_syncs += 1;

@@ -3,14 +3,10 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
 };
 
-use kotoba_db_cluster::{HealthProblem, KotobaCluster};
-use madsim::time::{TimeHandle, sleep};
-
-/// Shorter than the detector's tick, so that no verdict is missed.
-const POLL: Duration = Duration::from_millis(200);
+use kotoba_db_cluster::HealthProblem;
+use madsim::time::TimeHandle;
 
 /// One node's verdict on a node or link, through the whole run.
 #[derive(Clone, Debug, Default)]
@@ -37,15 +33,8 @@ impl AlarmLog {
         self.lock().values().cloned().collect()
     }
 
-    /// Records a node's verdicts for as long as it runs.
-    pub(super) async fn follow(&self, number: u8, node: &KotobaCluster) {
-        loop {
-            self.record(number, &node.health_problems());
-            sleep(POLL).await;
-        }
-    }
-
-    fn record(&self, number: u8, problems: &[HealthProblem]) {
+    /// Records a node's present verdicts.
+    pub(super) fn record(&self, number: u8, problems: &[HealthProblem]) {
         let (now, mut alarms) = (TimeHandle::current().elapsed(), self.lock());
         let current: BTreeMap<_, _> =
             problems.iter().map(|problem| ((number, subject(problem)), problem)).collect();

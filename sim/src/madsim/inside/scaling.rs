@@ -1,4 +1,4 @@
-//! The messages that a statement takes in a healthy cluster of some size, for `docs/reference/performance.md`.
+//! What a statement costs in a healthy cluster of some size: messages, flushes, conflicts and time.
 //!
 //! A message is one write to a connection between two nodes. Those of an idle cluster are subtracted.
 
@@ -16,7 +16,13 @@ use madsim::{
     time::{TimeHandle, sleep},
 };
 
-use super::{certificates::Certificates, cluster::Cluster, verdict, wire::Wires};
+use super::{
+    certificates::Certificates,
+    cluster::{Cluster, SAMPLE_INTERVAL},
+    disk::Disks,
+    verdict,
+    wire::Wires,
+};
 use crate::{
     check::{Check, Violation},
     madsim::outcome::Failure,
@@ -77,9 +83,10 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     stage.idle_rates =
         stage.messages().iter().zip(before).map(|(now, then)| (now - then) / IDLE.as_secs_f64()).collect();
     let idle = stage.idle_rates.iter().sum::<f64>() / stage.idle_rates.len() as f64;
+    let nodes = stage.clients.len();
     cluster.tell(
         "figure",
-        &format!("{:>2} nodes  idle: {idle:.0} messages a second at each node", stage.clients.len()),
+        &format!("{nodes}\tone idle second\t{:.0}\t{idle:.0}\t\t\t", idle * nodes as f64 / 2.0),
     );
 
     // The first passes fence the graph.
@@ -175,8 +182,17 @@ impl Stage<'_> {
         Ok(clients * each)
     }
 
-    /// Reports a statement's messages in total and at the busiest node. Returns the total.
+    /// The flushes and the conflicts of all nodes so far.
+    async fn flushes_and_conflicts(&self) -> [f64; 2] {
+        sleep(SAMPLE_INTERVAL).await;
+        let nodes = self.cluster.nodes().iter();
+        let flushes: u64 = nodes.clone().map(|node| simulator::<Disks>().figures(node.id).syncs).sum();
+        [flushes as f64, nodes.map(|node| node.load().conflicts).sum::<u64>() as f64]
+    }
+
+    /// Reports a row of the table of costs. Returns the messages of one statement.
     async fn measure(&self, name: &str, text: &'static str, clients_a_node: usize) -> Result<f64, Failure> {
+        let [flushes_before, conflicts_before] = self.flushes_and_conflicts().await;
         let (before, began) = (self.messages(), TimeHandle::current().elapsed());
         let statements = self.run_all(text, clients_a_node).await? as f64;
         let seconds = (TimeHandle::current().elapsed() - began).as_secs_f64();
@@ -184,10 +200,16 @@ impl Stage<'_> {
         let each: Vec<_> =
             counts.map(|((now, then), idle)| (now - then - idle * seconds) / statements).collect();
         let (all, busiest) = (each.iter().sum::<f64>() / 2.0, each.iter().copied().fold(0.0, f64::max));
+        let [flushes, conflicts] = self.flushes_and_conflicts().await;
+        let (flushes, conflicts) =
+            ((flushes - flushes_before) / statements, (conflicts - conflicts_before) / statements);
+        let milliseconds = 1000.0 * seconds * (self.clients.len() * clients_a_node) as f64 / statements;
         let nodes = self.idle_rates.len();
         self.cluster.tell(
             "figure",
-            &format!("{nodes:>2} nodes  {name}: {all:.2} messages, {busiest:.2} at the busiest node"),
+            &format!(
+                "{nodes}\t{name}\t{all:.2}\t{busiest:.2}\t{flushes:.2}\t{conflicts:.2}\t{milliseconds:.1}"
+            ),
         );
         Ok(all)
     }

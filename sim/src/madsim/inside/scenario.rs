@@ -272,6 +272,7 @@ impl Stage {
             if profile.databases && !repartitions {
                 access::check(&cluster, &profile, &random).await?;
             }
+            verdict::rests(&cluster).await?;
             Ok((book, judged))
         });
         judging.await.expect("nobody kills the observer")

@@ -12,6 +12,7 @@ use madsim::time::{TimeHandle, sleep};
 
 use super::{
     clients::{ClientHistory, Fate, Register, value_of},
+    cluster::{Cluster, Load, SAMPLE_INTERVAL},
     registers::{self, RegisterOperation, Version},
 };
 use crate::{
@@ -53,6 +54,30 @@ pub(super) async fn serves(client: &Client) -> Result<(), Failure> {
         }
         sleep(POLL).await;
     }
+}
+
+/// Waits until each node has had no open transaction and no reserved memory.
+///
+/// # Errors
+/// If one still holds something after [`WAIT_TIMEOUT`]: a leak.
+pub(super) async fn rests(cluster: &Cluster) -> Result<(), Failure> {
+    let deadline = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
+    sleep(SAMPLE_INTERVAL).await;
+    for node in cluster.nodes().iter().filter(|node| cluster.is_up(node)) {
+        while let Load { transactions, bytes, .. } = node.load()
+            && transactions + bytes > 0
+        {
+            if TimeHandle::current().elapsed() >= deadline {
+                let what = format!(
+                    "{} is idle, but has {transactions} open transactions and {bytes} reserved bytes",
+                    node.name()
+                );
+                return Err(failure(Check::Bounds, what));
+            }
+            sleep(SAMPLE_INTERVAL).await;
+        }
+    }
+    Ok(())
 }
 
 fn wrong_with(status: &v1::StatusResponse) -> Option<String> {

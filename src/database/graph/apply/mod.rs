@@ -473,6 +473,7 @@ impl Applying<'_> {
         header: &CommitHeader,
         entry: transaction::Entry,
     ) -> Result<ApplyResult, StoreError> {
+        txn::journal::record(|| txn::journal::Event::Entry(self.group.local(), self.index));
         let Some(request) = request else {
             return txn::apply(self, self.group.local(), entry).map(|_| ApplyResult::Nothing);
         };

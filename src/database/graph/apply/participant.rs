@@ -4,7 +4,10 @@ use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::Index;
 use kotoba_store::graph_store::{KeyRange, StoreError};
-use kotoba_txn::{self as txn, Attempt, Decision, Holder, ReadKeys, Record, Timestamp, Validity};
+use kotoba_txn::{
+    self as txn, Attempt, Decision, Holder, ReadKeys, Record, Timestamp, Validity,
+    journal::{self, Effect, Event},
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -255,6 +258,7 @@ impl txn::Rows for Applying<'_> {
 
     fn lock(&mut self, write: Write, holder: Holder) -> Result<(), StoreError> {
         let (size, id, Write { place, block, then }) = (write.size(), self.id_for(&write), write);
+        journal::record(|| Event::Effect(holder.attempt, Effect::Lock(xxh3_64(&place.0))));
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
         let clock = self.clock.0.to_le_bytes();
         let clock: &[u8] = if self.activation.is_some() { &clock } else { &[] };
@@ -323,6 +327,9 @@ impl txn::Rows for Applying<'_> {
                 self.overlay.remove(&intent_key, Before::Value(intent));
                 self.intents.remove(&xxh3_64(&intent_key));
                 *self.locked -= 1;
+                journal::record(|| {
+                    Event::Effect(attempt, Effect::Resolve(xxh3_64(&write.place.0), decision))
+                });
                 if let Some(at) = decision {
                     self.write_version(write, at, stamp, id)?;
                 }
@@ -340,6 +347,7 @@ impl txn::Rows for Applying<'_> {
     }
 
     fn set_record(&mut self, attempt: Attempt, record: Option<Record>) -> Result<(), StoreError> {
+        journal::record(|| Event::Effect(attempt, Effect::Record(record.clone())));
         let key = rows::key(self.group, RECORD, &[&attempt_part(attempt)]);
         match record {
             Some(record) => {

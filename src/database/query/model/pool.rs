@@ -102,7 +102,8 @@ impl Share {
             return Err(format!("more than the {} MiB that {} may take", self.bytes_max >> 20, self.holder));
         }
         let overdraft = if own <= SMALL_HOLDER_BYTES { pool_max / 4 } else { 0 };
-        if bytes > 0 && pool_bytes.saturating_add(bytes) > pool_max.saturating_add(overdraft) {
+        let is_full = pool_bytes.saturating_add(bytes) > pool_max.saturating_add(overdraft);
+        if bytes > 0 && (is_full || kotoba_base::is_reservation_refused()) {
             let max = pool_max >> 20;
             return Err(format!("more than other statements have left of the {max} MiB that all share"));
         }

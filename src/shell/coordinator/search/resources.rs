@@ -74,6 +74,11 @@ impl SearchResources {
         })
     }
 
+    /// The part of the statements' pool that indexes hold.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.pool.held_bytes()
+    }
+
     pub(super) fn writer_queue(&self) -> WriterQueue {
         WriterQueue { own: Arc::new(Semaphore::new(self.writers_max - 1)), node: Arc::clone(&self.writers) }
     }

@@ -7,9 +7,11 @@
 //! | `statistics` | `SHOW STATEMENTS` |
 //! | `drain` | waits for commits when the node stops |
 //! | `budget` | the node's memory limits |
+//! | `load` | what transactions hold, for the metrics |
 
 pub mod activity;
 pub mod budget;
 pub mod drain;
+pub mod load;
 pub(crate) mod registry;
 pub(crate) mod statistics;

@@ -96,6 +96,10 @@ impl Registry {
         activity
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.shards.iter().map(|shard| shard.lock().len()).sum()
+    }
+
     pub(crate) fn list(&self) -> Vec<(Listing, Option<String>)> {
         self.all()
             .map(|(id, activity)| (Listing::of(id, &activity), Some(activity.database().name.to_string())))

@@ -562,6 +562,15 @@ impl KotobaCluster {
         services.serving().map(|serving| serving.router.handle.health_problems()).unwrap_or_default()
     }
 
+    /// What transactions hold on this node, and how many commits a conflict has aborted here.
+    #[cfg(madsim)]
+    #[doc(hidden)]
+    pub fn load(&self) -> Option<(kotoba_coordinator::supervision::load::Load, u64)> {
+        let services = self.shared.services().ok()?;
+        let serving = services.member().ok()?;
+        Some((serving.databases.load(), serving.router.handle.shared.metrics.conflicts.get()))
+    }
+
     /// Subscribes to the cluster's events.
     pub async fn subscribe_events(&self) -> ClusterEvents {
         ClusterEvents::new(self.shared.subscribe())

@@ -13,6 +13,7 @@ use std::{
 use futures_util::future::join_all;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, PeerId, RoleKind};
+use kotoba_coordinator::supervision::load::Load;
 use kotoba_coordinator::{ArchiveStatus, Databases, history::History};
 use kotoba_graph::history::Usage;
 use kotoba_node::{
@@ -61,6 +62,7 @@ struct NodeSnapshot {
     is_erasure_pending: bool,
     archive: Option<ArchiveStatus>,
     is_warming_up: bool,
+    load: Load,
     dropped_lines: u64,
 }
 
@@ -101,6 +103,7 @@ impl NodeSnapshot {
             history,
             archive: databases.archive_status(),
             is_warming_up: databases.warm_up.is_running(),
+            load: databases.load(),
             dropped_lines: logs.dropped(),
             is_erasure_pending: is_erasure_pending(databases)?,
         })
@@ -373,6 +376,16 @@ impl Collector for NodeSnapshot {
             "log_lines_dropped",
             "Lines that the audit log or the slow-statement log has lost",
             self.dropped_lines,
+        )?;
+        writer.gauge(
+            "transactions_open",
+            "Open transactions that this node coordinates",
+            self.load.transactions,
+        )?;
+        writer.gauge(
+            "query_memory_bytes",
+            "Memory that statements and transactions have reserved",
+            self.load.bytes,
         )?;
         let (waiting, refused) = self.queued;
         writer.gauge("queue_waiting", "Writes taken and not yet delivered to their partitions", waiting)?;

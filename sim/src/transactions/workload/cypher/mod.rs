@@ -7,6 +7,7 @@
 //! | `schema`, `key_history` | create and drop a unique key, and check when it is enforced |
 //! | `shared_reads` | readers that share a snapshot on a single node |
 //! | `environment` | what the transaction asks for, as requests that its client's task serves |
+//! | `memory` | refuses memory reservations |
 //! | `builder`, `index` | advance the projection and the search indexes |
 //! | `reference` | replays all transactions serially, on a graph without versions or indexes |
 
@@ -14,6 +15,7 @@ mod builder;
 mod environment;
 mod index;
 mod key_history;
+mod memory;
 mod reference;
 mod schema;
 mod session;

@@ -15,6 +15,7 @@ use kotoba_query::{Context, Error, Statement};
 use super::{
     Client, Run,
     environment::Mailbox,
+    memory::with_refusals,
     reference::{Output, Record, execute},
     schema,
     statements::Query,
@@ -59,7 +60,11 @@ pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> b
                 .drive(client, transaction.begin_statement(&step.statement))
                 .await
                 .expect("nothing interrupts it");
-            if unless_conflict(mailbox.drive(client, step.replay(&mut *transaction)).await) != Some(true) {
+            if unless_aborted(
+                client,
+                mailbox.drive(client, with_refusals(client, step.replay(&mut *transaction))).await,
+            ) != Some(true)
+            {
                 return false;
             }
         }
@@ -81,8 +86,15 @@ pub(super) async fn first_violation(
     mailbox.drive(client, transaction.first_violation(rule.kind(), &rule.index())).await
 }
 
-fn unless_conflict<T>(result: Result<T, Error>) -> Option<T> {
-    result.inspect_err(|error| assert_eq!(error.code, CONFLICT, "a statement has failed: {error}")).ok()
+fn may_lack_memory(client: &Client) -> bool {
+    client.sim.with(|world| world.profile.refusals > 0)
+}
+
+/// Only a conflict or a refused reservation may fail a statement.
+fn unless_aborted<T>(client: &Client, result: Result<T, Error>) -> Option<T> {
+    let is_expected =
+        |error: &Error| error.code == CONFLICT || error.code == Error::MEMORY && may_lack_memory(client);
+    result.inspect_err(|error| assert!(is_expected(error), "a statement has failed: {error}")).ok()
 }
 
 pub(super) async fn fresh_snapshot(client: &Client, run: &Run, mailbox: &Mailbox) -> ReadSnapshot {
@@ -128,8 +140,14 @@ impl<'a> Session<'a> {
         if client.chance(if result == 0 { 100 } else { 300 })
             && let Some(savepoint) = transaction.savepoint()
         {
-            unless_conflict(
-                mailbox.drive(client, execute(&statement, &mut *transaction, &query.parameters)).await,
+            unless_aborted(
+                client,
+                mailbox
+                    .drive(
+                        client,
+                        with_refusals(client, execute(&statement, &mut *transaction, &query.parameters)),
+                    )
+                    .await,
             )?;
             transaction.undo_statement(savepoint);
             faults::stall(&client.sim).await;
@@ -140,8 +158,14 @@ impl<'a> Session<'a> {
                 .await
                 .expect("nothing interrupts it");
         }
-        let (rows, summary) = unless_conflict(
-            mailbox.drive(client, execute(&statement, &mut *transaction, &query.parameters)).await,
+        let (rows, summary) = unless_aborted(
+            client,
+            mailbox
+                .drive(
+                    client,
+                    with_refusals(client, execute(&statement, &mut *transaction, &query.parameters)),
+                )
+                .await,
         )?;
         transaction.end_statement();
         transcript.on_statement(
@@ -186,15 +210,20 @@ impl<'a> Session<'a> {
             }
             Ok::<_, CommitError>(Some((header.version, transaction.plan(writes, header).await?)))
         };
-        let (version, plan) = match mailbox.drive(client, preparing).await {
+        let (version, plan) = match mailbox.drive(client, with_refusals(client, preparing)).await {
             Ok(Some(prepared)) => prepared,
             Ok(None) => {
                 run.records.borrow_mut().entry(id).or_default().is_without_effect = true;
                 return End::Committed;
             }
-            // Below feature level 9 a read set can outgrow its memory.
+            // A reservation was refused, or below feature level 9 a read set has outgrown its memory.
             Err(CommitError::Cluster(error))
                 if matches!(error.code(), ErrorCode::Constraint | ErrorCode::TooLarge) =>
+            {
+                return End::RolledBack;
+            }
+            Err(CommitError::Refused(failure))
+                if failure.code == Error::MEMORY && may_lack_memory(client) =>
             {
                 return End::RolledBack;
             }
