@@ -319,7 +319,7 @@ fn a_corrupt_entry_fails_the_start() {
     let index = corrupt(cluster.backend(1), "first");
     let error = open(1, cluster.stop(1), cluster.now).unwrap_err().to_string();
     assert!(
-        error.contains(&format!("entry {index} of group 1 is corrupt; next: remove this member")),
+        error.contains(&format!("entry {index} of group 1 is corrupt; next: delete this member's data")),
         "{error}"
     );
 }
