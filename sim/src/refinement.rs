@@ -1,7 +1,7 @@
 //! Checks that every step of every replica and of every two-phase commit is allowed by the [specifications](kotoba_spec).
 //!
-//! The core records its steps in a [journal](kotoba_db_cluster::multiraft::journal). This module maps each step's outputs to actions of the
-//! specification, and then compares the two states. So a step without evidence fails even if it does no damage.
+//! The product records its steps in a [journal](kotoba_base::journal). `replica` and `commit` map each step to actions of a specification,
+//! so a step without evidence fails even if it does no damage.
 
 #[cfg(feature = "database")]
 mod commit;

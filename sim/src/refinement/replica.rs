@@ -377,7 +377,7 @@ impl Mapping<'_> {
                 "it uses {members:?}, and its log has {expected:?}"
             );
         }
-        let leader = self.raft.reigns.get(&state.term).map(|reign| ReplicaId(reign.leader));
+        let leader = self.raft.leaderships.get(&state.term).map(|leadership| ReplicaId(leadership.leader));
         ensure!(
             step.role.leader.is_none_or(|it| Some(it) == leader),
             "it follows {:?}, and {leader:?} leads",
@@ -388,7 +388,7 @@ impl Mapping<'_> {
         for (follower, matched) in
             step.followers.iter().filter(|it| it.1 > Index::ZERO && !self.process.followers.contains(it))
         {
-            let acknowledged = self.raft.reigns[&state.term].acknowledged.get(&follower.0);
+            let acknowledged = self.raft.leaderships[&state.term].acknowledged.get(&follower.0);
             ensure!(
                 acknowledged >= Some(&matched.0),
                 "it counts {matched} for {follower}, which has acknowledged {acknowledged:?}"

@@ -95,7 +95,7 @@ impl Server {
 
 /// What is known of a term that has a leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Reign {
+pub struct Leadership {
     /// The leader.
     pub leader: Id,
     /// The last entry that it has committed itself, or zero.
@@ -113,7 +113,7 @@ pub struct Raft {
     /// The replicas.
     pub servers: BTreeMap<Id, Server>,
     /// The terms with a leader.
-    pub reigns: BTreeMap<Term, Reign>,
+    pub leaderships: BTreeMap<Term, Leadership>,
     /// Evidence: the candidates that have requested votes in each term, with their logs.
     pub requests: BTreeSet<(Term, Id, Position)>,
     /// Evidence: the term, the candidate and the voter of each vote.
@@ -130,9 +130,9 @@ impl Raft {
     /// A group whose founders all have the log `genesis`, which counts as committed.
     #[must_use]
     pub fn new(genesis: Position, configuration: Configuration) -> Self {
-        let (servers, reigns, requests, votes) = Default::default();
+        let (servers, leaderships, requests, votes) = Default::default();
         let tree = Tree::new(genesis, configuration);
-        Self { tree, servers, reigns, requests, votes, committed: genesis, reads: 0, omitted: None }
+        Self { tree, servers, leaderships, requests, votes, committed: genesis, reads: 0, omitted: None }
     }
 
     fn require(&self, rule: Rule, holds: bool) -> Outcome {
@@ -158,8 +158,8 @@ impl Raft {
         if server.role == role { Ok(server.memory.term) } else { Err(Undefined("it has another role")) }
     }
 
-    fn reign(&mut self, term: Term) -> Result<&mut Reign, Breach<Rule, Property>> {
-        self.reigns.get_mut(&term).ok_or(Undefined("the term has no leader"))
+    fn leadership(&mut self, term: Term) -> Result<&mut Leadership, Breach<Rule, Property>> {
+        self.leaderships.get_mut(&term).ok_or(Undefined("the term has no leader"))
     }
 
     /// The configuration that a replica uses: the newest in its log, committed or not (section 4.1).
@@ -250,12 +250,12 @@ impl Raft {
         let has_voted = |voter| self.votes.contains(&(term, id, voter));
         self.require(Rule::VoteQuorum, self.configuration(id).is_quorum(has_voted))?;
         check(Property::ElectionSafety, self.tree.tip(term).is_none())?;
-        let earlier = self.reigns.range(..term).rfind(|(_, reign)| reign.commit > 0);
-        let earlier = earlier.map(|(&term, reign)| self.leaders_entry(term, reign.commit));
+        let earlier = self.leaderships.range(..term).rfind(|(_, leadership)| leadership.commit > 0);
+        let earlier = earlier.map(|(&term, leadership)| self.leaders_entry(term, leadership.commit));
         check(Property::LeaderCompleteness, earlier.is_none_or(|entry| self.tree.holds(log, entry)))?;
         self.tree.begin_branch(term, log);
         let reads = self.begin_reign(id, term);
-        self.reigns.insert(term, Reign { leader: id, reads, ..Reign::default() });
+        self.leaderships.insert(term, Leadership { leader: id, reads, ..Leadership::default() });
         (self.server(id).role, self.server(id).has_granted) = (Role::Leader, true);
         Ok(())
     }
@@ -270,7 +270,7 @@ impl Raft {
         let term = self.term_as(id, Role::Leader)?;
         if let Some(new) = &configuration {
             let (index, old) = self.tree.configuration(self.servers[&id].memory.log);
-            let (commit, inherited) = (self.reigns[&term].commit, self.tree.base(term).index);
+            let (commit, inherited) = (self.leaderships[&term].commit, self.tree.base(term).index);
             self.require(Rule::ChangeAfterCommit, commit > inherited)?;
             self.require(Rule::OneChange, *index <= commit.max(inherited))?;
             self.require(Rule::QuorumsOverlap, new.overlaps(old))?;
@@ -322,7 +322,7 @@ impl Raft {
         self.require(Rule::AckMatches, own == theirs)?;
         self.require(Rule::DurableAck, server.is_durable(|it| self.tree.holds(it.log, own)))?;
         self.require_floor(id, term)?;
-        let acknowledged = self.reign(term)?.acknowledged.entry(id).or_default();
+        let acknowledged = self.leadership(term)?.acknowledged.entry(id).or_default();
         *acknowledged = index.max(*acknowledged);
         self.server(id).has_granted = true;
         Ok(())
@@ -331,19 +331,19 @@ impl Raft {
     /// A leader commits its log up to `index`.
     pub fn commit(&mut self, id: Id, index: Index) -> Outcome {
         let term = self.term_as(id, Role::Leader)?;
-        let (entry, reign) = (self.leaders_entry(term, index), &self.reigns[&term]);
-        let has_entry = |voter| reign.acknowledged.get(&voter) >= Some(&index);
+        let (entry, leadership) = (self.leaders_entry(term, index), &self.leaderships[&term]);
+        let has_entry = |voter| leadership.acknowledged.get(&voter) >= Some(&index);
         self.require(Rule::CommitOwnTerm, entry.term == term)?;
         self.require(Rule::CommitQuorum, self.configuration(id).is_quorum(has_entry))?;
         self.await_old_lease(id, term)?;
-        let mut later = self.reigns.range(term + 1..).map(|(&term, _)| self.tree.base(term));
+        let mut later = self.leaderships.range(term + 1..).map(|(&term, _)| self.tree.base(term));
         check(Property::LeaderCompleteness, later.all(|log| self.tree.holds(log, entry)))?;
         if !self.is_committed(entry) {
             check(Property::StateMachineSafety, self.tree.holds(entry, self.committed))?;
             self.committed = entry;
         }
-        let reign = self.reign(term)?;
-        reign.commit = entry.index.max(reign.commit);
+        let leadership = self.leadership(term)?;
+        leadership.commit = entry.index.max(leadership.commit);
         Ok(())
     }
 
@@ -361,7 +361,7 @@ impl Raft {
 
     /// A replica loses its disk, and keeps its id.
     pub fn wipe(&mut self, id: Id) {
-        let term = self.reigns.keys().copied().max().unwrap_or_default();
+        let term = self.leaderships.keys().copied().max().unwrap_or_default();
         let newest = Position { term, ..self.leaders_entry(term, Index::MAX) };
         let old = self.server(id);
         let Server { has_granted, promised, .. } = *old;

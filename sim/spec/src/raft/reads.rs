@@ -87,7 +87,7 @@ impl Raft {
         }
         self.require(Rule::ConfirmInTerm, term == self.servers[&id].memory.term)?;
         self.require_floor(id, term)?;
-        let confirmed = self.reign(term)?.reads.confirmed.entry(id).or_default();
+        let confirmed = self.leadership(term)?.reads.confirmed.entry(id).or_default();
         *confirmed = reads.max(*confirmed);
         self.server(id).has_granted = true;
         Ok(())
@@ -112,7 +112,7 @@ impl Raft {
         self.require(Rule::DurablePromise, server.is_durable(|it| it.promise >= duration))?;
         self.confirm(id, term, 0)?;
         self.server(id).promised = Some((term, until.max(arrived + duration)));
-        let latest = self.reign(term)?.reads.promises.entry(id).or_default();
+        let latest = self.leadership(term)?.reads.promises.entry(id).or_default();
         *latest = (asked, duration).max(*latest);
         Ok(())
     }
@@ -122,12 +122,12 @@ impl Raft {
     pub(super) fn is_bound(&self, id: Id) -> bool {
         let server = &self.servers[&id];
         server.promised.is_some_and(|(term, until)| {
-            let reign = &self.reigns[&term];
+            let leadership = &self.leaderships[&term];
             let mut later = self.requests.range((term + 1, 0, Position::default())..);
             server.clock.monotonic < until
-                && !reign.reads.has_handed_over
-                && self.reigns.range(term + 1..).next().is_none()
-                && later.all(|(_, candidate, _)| *candidate != reign.leader)
+                && !leadership.reads.has_handed_over
+                && self.leaderships.range(term + 1..).next().is_none()
+                && later.all(|(_, candidate, _)| *candidate != leadership.leader)
         })
     }
 
@@ -135,35 +135,36 @@ impl Raft {
     pub fn hand_over(&mut self, id: Id) -> Outcome {
         let term = self.term_as(id, Role::Leader)?;
         self.await_old_lease(id, term)?;
-        self.reign(term)?.reads.has_handed_over = true;
+        self.leadership(term)?.reads.has_handed_over = true;
         Ok(())
     }
 
     pub(super) fn begin_reign(&self, id: Id, term: Term) -> Evidence {
         let server = &self.servers[&id];
-        let is_heir = self.reigns.get(&(term - 1)).is_some_and(|reign| reign.reads.has_handed_over);
+        let is_heir =
+            self.leaderships.get(&(term - 1)).is_some_and(|leadership| leadership.reads.has_handed_over);
         let lease = server.log_lease().filter(|_| !is_heir);
         Evidence { old_lease_end: lease.map_or(0, |it| server.appended + it.duration), ..Evidence::default() }
     }
 
     pub(super) fn note_creation(&mut self, id: Id, last: Position) {
         let server = &self.servers[&id];
-        if let (Some(_), Some(reign)) = (server.log_lease(), self.reigns.get_mut(&last.term)) {
-            reign.reads.created.insert(last.index, server.clock);
+        if let (Some(_), Some(leadership)) = (server.log_lease(), self.leaderships.get_mut(&last.term)) {
+            leadership.reads.created.insert(last.index, server.clock);
         }
     }
 
     pub(super) fn await_old_lease(&self, id: Id, term: Term) -> Outcome {
         self.require(
             Rule::AwaitsOldLease,
-            self.servers[&id].clock.monotonic >= self.reigns[&term].reads.old_lease_end,
+            self.servers[&id].clock.monotonic >= self.leaderships[&term].reads.old_lease_end,
         )
     }
 
     /// A leader lets a read be served from any state that includes `index`.
     pub fn serve(&self, id: Id, read: Read, index: Index, proof: Proof) -> Outcome {
         let term = self.term_as(id, Role::Leader)?;
-        let evidence = &self.reigns[&term].reads;
+        let evidence = &self.leaderships[&term].reads;
         self.require(Rule::ReadEarlierTerms, index >= self.tree.base(term).index)?;
         self.require(Rule::ReadOwnTerm, read.committed.term != term || index >= read.committed.index)?;
         match (proof, self.servers[&id].lease) {
@@ -185,7 +186,8 @@ impl Raft {
     fn has_lease(&self, id: Id, lease: Lease) -> bool {
         let Server { memory: state, clock, .. } = self.servers[&id];
         // The others' clocks may be fast and this one slow.
-        let (drift, evidence) = (u128::from(lease.drift_ppm).min(MILLION), &self.reigns[&state.term].reads);
+        let (drift, evidence) =
+            (u128::from(lease.drift_ppm).min(MILLION), &self.leaderships[&state.term].reads);
         let lasts = |now: Time, (since, duration): (Time, Time)| {
             u128::from(now.saturating_sub(since)) * (MILLION + drift)
                 < u128::from(duration) * (MILLION - drift)
@@ -200,7 +202,7 @@ impl Raft {
             entry = self.tree.entry(entry, entry.index - 1);
         }
         let created =
-            self.reigns.get(&entry.term).and_then(|it| it.reads.created.range(entry.index..).next());
+            self.leaderships.get(&entry.term).and_then(|it| it.reads.created.range(entry.index..).next());
         created.is_some_and(|(_, created)| match (created.wall, clock.wall) {
             _ if entry.term == state.term => lasts(clock.monotonic, (created.monotonic, lease.duration)),
             (Some((earliest, _)), Some((_, latest))) => lasts(latest, (earliest, lease.duration)),

@@ -106,7 +106,7 @@ impl State {
     fn moves(&self, id: Id, moves: &mut Vec<Move>) {
         let (raft, left) = (&self.raft, self.left);
         let server = &raft.servers[&id];
-        let (terms, own) = (raft.reigns.keys().copied(), server.memory.term);
+        let (terms, own) = (raft.leaderships.keys().copied(), server.memory.term);
         let newest = raft.servers.values().map(|it| it.memory.term).chain(terms.clone()).max().unwrap_or(own);
         if !left.has_atomic_elections {
             moves.extend((2..=(newest + 1).min(GENESIS.term + left.terms)).map(Move::Campaign));
@@ -166,7 +166,7 @@ impl State {
             Move::Replicate(term, log) => {
                 is_past(term) || self.raft.tree.holds(own.log, log) && omitted != Some(Rule::OnlyConflicts)
             }
-            Move::Commit(index) => index <= self.raft.reigns[&own.term].commit,
+            Move::Commit(index) => index <= self.raft.leaderships[&own.term].commit,
             Move::Forget => own.promise == 0,
             _ => false,
         }
@@ -223,7 +223,8 @@ impl State {
                 Ok(())
             }
             Move::Promise => {
-                let leader = self.raft.reigns.get(&memory.term).ok_or(Breach::Undefined("no leader"))?.leader;
+                let leader =
+                    self.raft.leaderships.get(&memory.term).ok_or(Breach::Undefined("no leader"))?.leader;
                 let (asked, duration) =
                     (self.raft.servers[&leader].clock.monotonic, self.left.lease.unwrap().duration);
                 self.raft.store_promise(id, duration)?;
