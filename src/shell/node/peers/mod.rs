@@ -390,6 +390,11 @@ impl Peers {
         connected.map(|(&peer, _)| peer).collect()
     }
 
+    /// The longest pause between two attempts to dial a peer.
+    pub fn reconnect_pause_max(&self) -> Duration {
+        self.0.config.network.reconnect_backoff_max
+    }
+
     pub fn counters(&self) -> PeerCounters {
         let Counters {
             messages_dropped,

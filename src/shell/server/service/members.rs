@@ -38,8 +38,8 @@ use super::{Services, config::joined, status::NODE_TIMEOUT};
 
 /// How long a leaving node may take to deliver the writes that it had queued.
 const QUEUE_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a leaving node's queue is polled.
-const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a leaving node's queue and the connections are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Metadata that marks a forwarded request, which is not forwarded again.
 const FORWARDED_KEY: &str = "kdb-forwarded";
 
@@ -283,7 +283,7 @@ impl Services {
                     format!("{what}: a tie-breaker holds no data"),
                 ));
             }
-            self.check_majorities(&meta, peer, &command, &what)?;
+            self.wait_for_majorities(&meta, peer, &command, &what).await?;
             if role == MemberRole::Leaving {
                 self.check_queue(peer, &what).await?;
             }
@@ -320,7 +320,24 @@ impl Services {
                 };
                 return refused(format!("{why}; where that may be lost, stop the node first"));
             }
-            sleep(QUEUE_POLL_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A running peer is disconnected for a moment after a start or a change of address, so a refusal waits until it would be back.
+    async fn wait_for_majorities(
+        &self,
+        meta: &MetaState,
+        peer: PeerId,
+        command: &MetaCommand,
+        what: &str,
+    ) -> Result<(), ClusterError> {
+        let deadline = Instant::now() + self.member()?.router.peers.reconnect_pause_max() + NODE_TIMEOUT;
+        loop {
+            match self.check_majorities(meta, peer, command, what) {
+                Err(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                checked => return checked,
+            }
         }
     }
 
