@@ -37,7 +37,7 @@ PAGE_TESTS = {"engine", "processes"}
 # Slow tests that depend on the whole facade, but call only one package: by program, then by the prefix of their names.
 SUBJECTS = {
     "allocations": {"": f"{FACADE}-host"},
-    "cypher": {"features::": f"{FACADE}-query", "random::": f"{FACADE}-query"},
+    "cypher": {"features::": f"{FACADE}-query", "random::": "kotoba-cypher-model"},
     "engine": {"": f"{FACADE}-service"},
     "kotoba_fuzz": {
         "mutation::cypher_run": f"{FACADE}-query",

@@ -10,8 +10,8 @@ use kotoba_consensus::{
 #[cfg(feature = "node")]
 pub use kotoba_coordinator::fuzzing::{
     DecodedMessage, archive, decode_call, decode_fragment_rows, decode_listings, decode_read_response,
-    decode_remote_request, decode_terminations, decode_values, encode_values, recode_read_requests,
-    recode_register,
+    decode_remote_request, decode_terminations, decode_values, encode_values, node, recode_read_requests,
+    recode_register, search,
 };
 use kotoba_db_cluster_proto::v1;
 #[cfg(all(feature = "node", not(madsim)))]

@@ -36,7 +36,7 @@ pub mod watcher {
 pub mod backup {
     pub use kotoba_archive::{CHECKPOINT, Catalog, Folder, Pending, Store};
     pub use kotoba_coordinator::ArchiveConfig;
-    pub use kotoba_node::backup::{Backup, FirstNode, Manifest, file_name, inspect, write_anchors};
+    pub use kotoba_node::backup::{Backup, FirstNode, Manifest, fetch, file_name, inspect, write_anchors};
 }
 /// Failpoints and trace events of a simulated node's transactions.
 #[cfg(madsim)]

@@ -17,14 +17,14 @@ use kotoba_db_cluster::{
     error::ClusterError,
     fuzzing::{
         Backup, FirstNode, MANIFEST, Manifest, Repartitioning,
-        archive::{CHECKPOINT, Catalog, Folder, Pending, Store, pack, unpack},
+        archive::{CHECKPOINT, Catalog, Folder, Pending, Store, fetch, pack, unpack},
         recode_register,
     },
     placement::{Register, database::DatabaseId},
     txn::Timestamp,
 };
 
-use crate::{Situations, choices::Choices, edit::Edit, heap};
+use crate::{Situations, choices::Choices, edit::edited, heap};
 
 /// What the seeds reach together.
 pub const SITUATIONS: &[&str] = &[
@@ -48,7 +48,6 @@ const REGISTERS: [Register; 8] = [
     Register::Erasures,
     Register::MemberKeys,
 ];
-const EDITS_MAX: usize = 4;
 /// An object may claim 64 MiB.
 const HEAP_BYTES_MAX: usize = 96 << 20;
 
@@ -104,7 +103,7 @@ fn restore(
 
     let dir = &scratch.join("backup");
     fs::create_dir(dir).expect("the directory is new");
-    let fetched = finish(catalog.fetch(as_of, None, dir, &|| ()));
+    let fetched = finish(fetch(&catalog, as_of, None, dir, &|| ()));
     let manifest = fetched.inspect_err(|_| reached.reach("a refused archive"))?.manifest;
     match site {
         Site::Register => edit_register(manifest, choices, reached).write(dir)?,
@@ -150,13 +149,6 @@ fn edit_register(manifest: Manifest, choices: &mut Choices<'_>, reached: &mut Si
     registers.set(register, bytes);
     let timestamp = manifest.timestamp().map(|timestamp| timestamp.0);
     manifest.with(timestamp, &registers)
-}
-
-fn edited(mut bytes: Vec<u8>, choices: &mut Choices<'_>) -> Vec<u8> {
-    for _ in 0..=choices.place(EDITS_MAX) {
-        Edit::new(choices, bytes.len() + 1).apply(&mut bytes);
-    }
-    bytes
 }
 
 fn with_edited_records(head: &[u8], choices: &mut Choices<'_>) -> Vec<u8> {

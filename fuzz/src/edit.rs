@@ -29,3 +29,12 @@ impl Edit {
         bytes.splice(from..from.saturating_add(self.removed).min(bytes.len()), self.inserted.iter().copied());
     }
 }
+
+/// The bytes after up to four edits.
+#[cfg(any(feature = "backup_decode", feature = "node_decode"))]
+pub(crate) fn edited(mut bytes: Vec<u8>, choices: &mut Choices<'_>) -> Vec<u8> {
+    for _ in 0..=choices.place(4) {
+        Edit::new(choices, bytes.len() + 1).apply(&mut bytes);
+    }
+    bytes
+}

@@ -20,6 +20,7 @@
 //! | [`txn_decode`] | transaction messages between nodes | encoding again, other page sizes, other replicas |
 //! | [`service_decode`] | a service's packets, client protocol, entries, snapshots and files | no harm from a client |
 //! | [`backup_decode`] | archives, backups and registers | bounded memory; round trips |
+//! | [`node_decode`] | a node's identity, queue and vector indexes; cursors and headers | what is accepted can be used |
 
 #[cfg(feature = "backup_decode")]
 pub mod backup_decode;
@@ -32,7 +33,7 @@ mod budget;
 mod choices;
 #[cfg(feature = "cypher_run")]
 pub mod cypher_run;
-#[cfg(any(feature = "backup_decode", feature = "service_decode"))]
+#[cfg(any(feature = "backup_decode", feature = "node_decode", feature = "service_decode"))]
 mod edit;
 #[cfg(feature = "graph_ops")]
 pub mod graph_ops;
@@ -40,6 +41,7 @@ pub mod graph_ops;
     feature = "backup_decode",
     feature = "cypher_run",
     feature = "import_read",
+    feature = "node_decode",
     feature = "service_decode",
     feature = "txn_decode"
 ))]
@@ -48,6 +50,8 @@ mod heap;
 pub mod import_read;
 #[cfg(test)]
 mod mutation;
+#[cfg(feature = "node_decode")]
+pub mod node_decode;
 #[cfg(feature = "raft_step")]
 pub mod raft_step;
 mod rng;
@@ -153,6 +157,13 @@ pub const TARGETS: &[Target] = &[
         situations: backup_decode::SITUATIONS,
         bytes_max: 1024,
     },
+    #[cfg(feature = "node_decode")]
+    Target {
+        name: "node_decode",
+        run: node_decode::run,
+        situations: node_decode::SITUATIONS,
+        bytes_max: 512,
+    },
 ];
 
 #[cfg(test)]
@@ -197,8 +208,10 @@ mod tests {
             assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
             let crates = String::from_utf8_lossy(&tree.stdout);
             let has_tonic = crates.lines().any(|line| line.starts_with("tonic "));
-            let needs_tonic =
-                matches!(target.name, "wire_decode" | "backup_decode" | "import_read" | "txn_decode");
+            let needs_tonic = matches!(
+                target.name,
+                "wire_decode" | "backup_decode" | "import_read" | "node_decode" | "txn_decode"
+            );
             assert_eq!(has_tonic, needs_tonic, "{} depends on:\n{crates}", target.name);
         }
     }

@@ -34,6 +34,7 @@ mutation_tests! {
     cypher_run if "cypher_run": 200,
     graph_ops if "graph_ops": 1_000,
     import_read if "import_read": 200,
+    node_decode if "node_decode": 2_000,
     raft_step if "raft_step": 1_000,
     service_decode if "service_decode": 200,
     temporal_text if "temporal_text": 1_000,

@@ -74,6 +74,10 @@ enum Command {
     /// Print the hash of a run.
     #[command(hide = true)]
     Hash(hash::Arguments),
+    /// Run the seeds that standard input names, and print what each has reached and returned.
+    #[cfg(kotoba_mutants)]
+    #[command(hide = true)]
+    Probe { mutant: Option<String> },
 }
 
 /// The program of somebody's own state machine.
@@ -143,6 +147,8 @@ pub fn main() -> ExitCode {
         Command::Availability(arguments) => availability::run(&arguments),
         Command::Corpus(arguments) => corpus::run(&arguments),
         Command::Hash(arguments) => hash::run(&arguments),
+        #[cfg(kotoba_mutants)]
+        Command::Probe { mutant } => mutants::probe(mutant.as_deref()),
     })
 }
 

@@ -7,6 +7,22 @@
 // The madsim build leaves out the code that starts runs of the fast engine, which is slow to compile.
 #![cfg_attr(any(madsim, not(feature = "database")), allow(dead_code, reason = "the commands use it"))]
 
+/// A violation of a check, unless the condition holds.
+#[cfg(feature = "database")]
+macro_rules! verdict {
+    ($condition:expr, $check:ident, $($message:tt)*) => {
+        bool::ok_or_else($condition, || $crate::check::Violation::new($crate::check::Check::$check, format!($($message)*)))
+    };
+}
+
+/// Returns a violation of a check unless the condition holds.
+#[cfg(feature = "database")]
+macro_rules! ensure {
+    ($($arguments:tt)*) => {
+        verdict!($($arguments)*)?
+    };
+}
+
 mod agenda;
 mod cause;
 pub mod check;
@@ -17,6 +33,7 @@ pub mod difference;
 pub mod history;
 #[cfg_attr(not(feature = "database"), allow(unreachable_pub, reason = "the runner exports it"))]
 mod outcome;
+mod probe;
 mod refinement;
 #[cfg(not(madsim))]
 mod service;
@@ -29,6 +46,8 @@ pub mod trace;
 pub mod atlas;
 #[cfg(all(feature = "database", not(madsim)))]
 pub mod cli;
+#[cfg(all(feature = "database", not(madsim)))]
+mod databases;
 #[cfg(feature = "database")]
 pub mod faults;
 #[cfg(all(feature = "database", not(madsim)))]
@@ -51,8 +70,6 @@ pub mod runner;
 mod serial;
 #[cfg(all(feature = "database", not(madsim)))]
 mod services;
-#[cfg(feature = "database")]
-mod sites;
 #[cfg(feature = "database")]
 mod transactions;
 #[cfg(feature = "database")]

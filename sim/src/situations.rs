@@ -236,6 +236,22 @@ situations! {
     EdgeRefused = "edges-refused-after-the-write",
     /// A statement or a commit was refused a memory reservation.
     MemoryRefused = "reservations-refused",
+    /// A transaction was refused, although a concurrent write had changed none of its results.
+    AbortedNeedlessly = "needless-aborts",
+    /// A database switched to a new layout.
+    Repartitioned = "databases-repartitioned",
+    /// The copy of a branch was completed.
+    Branched = "databases-branched",
+    /// A database took the place of another.
+    Replaced = "databases-replaced",
+    /// A dropped database was deleted.
+    DatabasePurged = "databases-purged",
+    /// An erasure was acknowledged.
+    Erased = "erasures",
+    /// An archived time was restored and compared.
+    ArchiveRestored = "archived-times-restored",
+    /// An object of an archive was deleted, because it had expired.
+    ArchiveExpired = "archived-objects-expired",
     /// The checker found a linearization of the run's history.
     Explained = "histories-explained",
     /// The linearizability check ran out of steps without a verdict.
@@ -259,7 +275,16 @@ impl Situation {
             | Self::LocksRemoved
             | Self::CoordinatorDied
             | Self::EdgeRefused
+            | Self::AbortedNeedlessly
             | Self::MemoryRefused => None,
+            // Only `databases` has them.
+            Self::Repartitioned
+            | Self::Branched
+            | Self::Replaced
+            | Self::DatabasePurged
+            | Self::Erased
+            | Self::ArchiveRestored
+            | Self::ArchiveExpired => None,
             // 0.36% of seeds.
             Self::ReadInherited => Some(10_000),
             // 1.5% to 5% of seeds.

@@ -7,11 +7,12 @@ use std::{
     task::{self, Poll, Waker},
 };
 
+use kotoba_cypher_model::scan_all;
 use kotoba_db_cluster::query::{
-    Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, GraphAdministration, GraphHost,
-    GraphReads, GraphSchema, GraphWrites, Hop, IndexKey, Map, MemoryGraph, Node, NodeFilter, NodeId, Page,
-    Projection, ProjectionEditor, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex,
-    Statement, Value,
+    Context, Counted, EntityKind, Expansion, Failure, Fragment, GraphAdministration, GraphHost, GraphReads,
+    GraphSchema, GraphWrites, Hop, IndexKey, Map, MemoryGraph, Node, NodeFilter, NodeId, Page, Projection,
+    ProjectionEditor, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, Statement,
+    Value,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -152,29 +153,6 @@ impl Database {
             self.commit(transaction).await.unwrap();
             (rows, codes)
         })
-    }
-}
-
-/// All nodes and relationships of a graph.
-pub(crate) async fn scan_all(
-    graph: &mut impl Graph,
-) -> Result<(Vec<Arc<Node>>, Vec<Arc<Relationship>>), Failure> {
-    let (mut nodes, mut relationships, mut resume) = (Vec::new(), Vec::new(), None);
-    loop {
-        let page = graph.scan_nodes(&NodeFilter::default(), resume.as_deref()).await?;
-        nodes.extend(page.items);
-        resume = page.resume;
-        if resume.is_none() {
-            break;
-        }
-    }
-    loop {
-        let page = graph.scan_relationships(&[], resume.as_deref()).await?;
-        relationships.extend(page.items);
-        resume = page.resume;
-        if resume.is_none() {
-            return Ok((nodes, relationships));
-        }
     }
 }
 

@@ -46,6 +46,12 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
         Engine::World if subject.machine == Some(MachineName::Cypher) => {
             transactions::EXPECTED_OF_CYPHER.map(|situation| (situation.name(), 200)).to_vec()
         }
+        Engine::World if subject.machine == Some(MachineName::Pairs) => {
+            transactions::EXPECTED_OF_PAIRS.map(|situation| (situation.name(), 200)).to_vec()
+        }
+        Engine::World if subject.machine == Some(MachineName::Databases) => {
+            crate::databases::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
+        }
         Engine::World if subject.machine == Some(MachineName::Hosts) => {
             hosts::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
         }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     choice::{Recorded, Recorder, Schedule, Source},
+    databases,
     history::nanos,
     hosts, log,
     machine::{Embedded, EmbeddedRegisters, ExactlyOnce, Graph, Registers, StateMachine, Upgrades},
@@ -40,6 +41,10 @@ pub(super) enum MachineName {
     Transactions,
     /// Cypher transactions with a projection and search indexes, on the same partitions without replication.
     Cypher,
+    /// Pairs of a random transaction and a concurrent write, judged by an independent evaluator.
+    Pairs,
+    /// Drops, branches, repartitioning, replacement, retention and erasure of databases, on partitions without replication.
+    Databases,
     /// `Member` and `Host` through their public API, with their own scheduler.
     Hosts,
     /// `Service`: forwarding, sessions, background applying, groups that come and go, addresses, a lost majority.
@@ -60,6 +65,8 @@ impl MachineName {
             Self::Embedded => "embedded",
             Self::Transactions => "transactions",
             Self::Cypher => "cypher",
+            Self::Pairs => "pairs",
+            Self::Databases => "databases",
             Self::Hosts => "hosts",
             Self::Services => "services",
             Self::Applications => "applications",
@@ -76,6 +83,8 @@ impl MachineName {
             Self::Embedded => machine::<ExactlyOnce<Embedded<EmbeddedRegisters>>>(),
             Self::Transactions => &Standalone(transactions::run),
             Self::Cypher => &Standalone(transactions::run_cypher),
+            Self::Pairs => &Standalone(transactions::run_pairs),
+            Self::Databases => &Standalone(databases::run),
             Self::Hosts => &Standalone(hosts::run),
             Self::Services => service::<EmbeddedRegisters>(),
             Self::Applications => &Standalone(leases::run),

@@ -11,6 +11,8 @@ mod markdown;
 #[cfg(kotoba_mutants)]
 mod plan;
 #[cfg(kotoba_mutants)]
+mod probe;
+#[cfg(kotoba_mutants)]
 mod records;
 #[cfg(kotoba_mutants)]
 mod results;
@@ -27,9 +29,6 @@ pub(super) struct Arguments {
     /// Only these bugs: ids, or ranges such as M180..M199, which include both ends.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// The layer of the mechanical mutants in --only, which need the build of sim/instrument/measure.py.
-    #[arg(long, hide = true, conflicts_with = "recorded")]
-    layer: Option<String>,
     /// Only the workloads of this engine [default: world first, then madsim].
     #[arg(long, value_enum)]
     engine: Option<Engine>,
@@ -79,7 +78,7 @@ pub(super) struct TableArguments {
 }
 
 #[cfg(kotoba_mutants)]
-pub(super) use {kill_table::run as kill_table, results::run};
+pub(super) use {kill_table::run as kill_table, probe::run as probe, results::run};
 
 #[cfg(not(kotoba_mutants))]
 pub(super) fn run(_: &Arguments) -> Result<(), CommandError> {

@@ -26,7 +26,6 @@ use crate::{
     choice::{Seeded, Source},
     madsim::{launch::Build, outcome::Outcome},
     runner::cpu_time,
-    sites::Sides,
 };
 
 /// Failures after which a run of the world, or a part of the suite, stops.
@@ -65,8 +64,6 @@ pub(super) struct Report {
     events: u64,
     faults: BTreeMap<String, u64>,
     situations: BTreeMap<String, u64>,
-    #[serde(flatten)]
-    sides: Sides,
 }
 
 #[derive(Debug, Serialize)]
@@ -146,6 +143,7 @@ pub(super) fn outcome_in_world(subject: &Subject, source: Box<dyn Source>) -> Ou
         simulated_seconds: outcome.simulated.as_secs_f64(),
         cpu_seconds: cpu_time().saturating_sub(began).as_secs_f64(),
         events: outcome.events,
+        trace: format!("{:016x}", outcome.hash),
         faults: owned(outcome.situations.faults()),
         situations: owned(outcome.situations.met()),
         ..Outcome::blank(0)
@@ -259,7 +257,6 @@ impl<'a> Tally<'a> {
 
     fn concluded(mut self) -> Report {
         self.report.never_met = self.missing(self.report.seeds).into_iter().map(str::to_owned).collect();
-        self.report.sides = Sides::reached();
         self.report.failures.sort_by_key(|failure| failure.seed);
         self.report
     }

@@ -97,6 +97,7 @@ impl World {
         result: &Result<Option<Response<usize>>, RequestError>,
     ) -> Verdict {
         self.cluster.note(node, Kind::Client, format_args!("request {tag}: {result:?}"));
+        crate::probe::result(format_args!("{tag} {result:?}"));
         self.outcomes.push(result.as_ref().map(drop).map_err(Clone::clone));
         let fail = |check, what: &str| {
             Err(Violation::new(check, format!("request {tag} ends with {result:?}, {what}")))

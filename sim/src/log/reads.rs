@@ -69,6 +69,7 @@ impl World<'_> {
             other => other,
         };
         self.situations.count(if found.is_ok() { Situation::ReadAnswered } else { Situation::GatherFailed });
+        crate::probe::result(format_args!("{:?}", found.as_ref().map(Vec::len)));
         if found == expected {
             return Ok(());
         }

@@ -25,8 +25,8 @@ use super::{
 use crate::{
     check::{Check, Violation},
     choice::Schedule,
+    probe::Recorded,
     profile::{Scale, Setup},
-    sites::Sides,
 };
 
 /// The program that runs one seed.
@@ -413,7 +413,7 @@ impl Engine {
         let lines: Vec<_> = String::from_utf8_lossy(&output.stderr).lines().map(str::to_owned).collect();
         let last = output.stdout.rsplit(|&byte| byte == b'\n').find(|line| !line.is_empty());
         if let Some(Ok(outcome)) = last.map(serde_json::from_slice) {
-            last.into_iter().flat_map(serde_json::from_slice).for_each(|sides: Sides| sides.merge());
+            last.into_iter().flat_map(serde_json::from_slice).for_each(Recorded::merge);
             return Ok(LoggedRun { outcome, lines });
         }
         let quoted = lines[lines.len().saturating_sub(LINES_QUOTED)..].join("\n");

@@ -242,7 +242,10 @@ impl<'a> World<'a> {
                 None => lock(&self.stage.wire)
                     .end(call, Err(CallError::NotSent("the connection is refused".into()))),
             },
-            Happening::Own(Own::End(call, result)) => lock(&self.stage.wire).end(call, result),
+            Happening::Own(Own::End(call, result)) => {
+                crate::probe::result(format_args!("{:?}", result.as_ref().ok()));
+                lock(&self.stage.wire).end(call, result);
+            }
             Happening::Own(Own::Upgrade(node)) => {
                 self.installed[node].0 = (self.installed[node].0 + 1).min(self.versions.len() - 1);
                 self.crash(node);

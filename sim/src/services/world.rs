@@ -290,6 +290,7 @@ impl<W: ServiceWorkload> World<W> {
             .remove(&tag)
             .ok_or_else(|| Violation::new(Check::Answers, format!("request {tag} ends twice")))?;
         self.cluster.note(request.node, Kind::Client, format_args!("request {tag}: {result:?}"));
+        crate::probe::result(format_args!("{tag} {result:?}"));
         if result.is_ok() {
             self.last_success = tag;
         }

@@ -243,7 +243,8 @@ fn inject(sim: &Sim, fault: Fault, partition: usize) {
                 Situation::Outage
             }
             Fault::Restart => {
-                world.partitions[partition].replicas[replica].restart();
+                let verdict = world.partitions[partition].restart(replica);
+                world.require(verdict);
                 Situation::Crashed
             }
             Fault::SnapshotInstall => {

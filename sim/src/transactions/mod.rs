@@ -26,26 +26,16 @@ macro_rules! mutant {
     };
 }
 
-/// Returns a violation of a check unless the condition holds.
-macro_rules! ensure {
-    ($condition:expr, $check:ident, $($message:tt)*) => {
-        let holds: bool = $condition;
-        if !holds {
-            return Err($crate::check::Violation::new($crate::check::Check::$check, format!($($message)*)));
-        }
-    };
-}
-
 mod checker;
-mod cluster;
+pub(crate) mod cluster;
 mod data;
 mod executor;
 mod export;
 mod faults;
 mod history;
-mod node;
+pub(crate) mod node;
 mod profile;
-mod workload;
+pub(crate) mod workload;
 mod world;
 
 use std::time::Duration;
@@ -92,6 +82,9 @@ pub(crate) const EXPECTED_OF_CYPHER: [Situation; 6] = [
     Situation::LockedRowRead,
 ];
 
+pub(crate) const EXPECTED_OF_PAIRS: [Situation; 3] =
+    [Situation::TransactionCommitted, Situation::TransactionAborted, Situation::AbortedNeedlessly];
+
 /// Runs the choices of a source, with transactions that read and write rows.
 pub(crate) fn run(source: impl Source + 'static, trace: Trace) -> Reading {
     let mut choices = Chooser::new(source);
@@ -106,6 +99,14 @@ pub(crate) fn run_cypher(source: impl Source + 'static, trace: Trace) -> Reading
     let mut choices = Chooser::new(source);
     run_with(Profile::draw(&mut choices), choices, trace, |sim| {
         sim.block_on(workload::cypher::run(sim.clone()))
+    })
+}
+
+/// Pairs of a transaction and a write, without faults.
+pub(crate) fn run_pairs(source: impl Source + 'static, trace: Trace) -> Reading {
+    let mut choices = Chooser::new(source);
+    run_with(Profile { upgrade: None, ..Profile::draw(&mut choices) }, choices, trace, |sim| {
+        sim.block_on(workload::cypher::pairs::run(sim.clone()))
     })
 }
 

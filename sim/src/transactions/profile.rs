@@ -52,6 +52,8 @@ pub(crate) struct Profile {
     pub(crate) values: u64,
     /// The seed of the internal bounds.
     pub(crate) bounds: u64,
+    /// With a size for their write buffer, the first replica of each partition keeps its rows in the production tables.
+    pub(crate) table_buffer_bytes: Option<u64>,
     /// Timestamps in one reservation.
     pub(crate) reservation: u64,
     /// Whether sessions let partitions discard outcomes. A slow request prevents that in production.
@@ -112,6 +114,9 @@ impl Profile {
             nodes: choices.one_of(topic, 3, &[3, 4, 6, 6, 10, 24]),
             values: choices.one_of(topic, 4, &[2, 2, 4]),
             bounds: if choices.chance(topic, 5, 750) { choices.below(topic, 6, 1 << 16) } else { 0 },
+            table_buffer_bytes: choices
+                .chance(topic, 67, 125)
+                .then(|| choices.one_of(topic, 68, &[1 << 20, 16 << 10])),
             reservation: choices.one_of(topic, 7, &[8, 2, 32]),
             acknowledges: choices.chance(topic, 8, 500),
             tries_one_phase: choices.chance(topic, 60, 500),

@@ -256,6 +256,7 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Client, Some(at), || {
             format!("client {} is answered {answer:?} at {index} ({})", asker.client, asker.serial)
         });
+        crate::probe::result(format_args!("{operation:?} {answer:?}"));
         let invoked = self.clients.history.operations[place].invoked;
         let verdict = if M::is_read(&operation) {
             self.clients.liveness.read(group, invoked);

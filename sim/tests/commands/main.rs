@@ -70,6 +70,8 @@ fn every_part_runs_within_any_budget() {
         "upgrades",
         "transactions",
         "cypher",
+        "pairs",
+        "databases",
         "services",
         "applications",
         "madsim transactions",
@@ -78,7 +80,7 @@ fn every_part_runs_within_any_budget() {
     ] {
         assert!(text.contains(&format!("] {part}: passed, seeds 0..1: ")), "{text}");
     }
-    assert!(last_line(&text).starts_with("suite passed: 33 of 33 parts"), "{text}");
+    assert!(last_line(&text).starts_with("suite passed: 37 of 37 parts"), "{text}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod graph;
 mod statement;
 #[cfg(feature = "node")]
 mod storage;
+mod store;
 
 use std::fmt;
 

@@ -3,7 +3,6 @@
 use std::io::{self, ErrorKind};
 
 use kotoba_storage::wal::{DiskError, LockError, OpenError, WriteError};
-use kotoba_store::graph_store::StoreError;
 
 use super::{ClusterError, ErrorCode};
 
@@ -12,19 +11,6 @@ pub fn unless_full(error: &io::Error, other: ErrorCode) -> ErrorCode {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ErrorCode::DiskFull,
         _ => other,
-    }
-}
-
-impl From<StoreError> for ClusterError {
-    fn from(error: StoreError) -> Self {
-        let code = match error {
-            StoreError::Damaged(_) | StoreError::NoState(_) => ErrorCode::DataDirDamaged,
-            StoreError::Io { .. } if error.is_fd_exhaustion() => ErrorCode::Busy,
-            StoreError::Io { .. } => ErrorCode::DiskFailed,
-            StoreError::Full { .. } => ErrorCode::DiskFull,
-            StoreError::Expired { .. } => ErrorCode::Expired,
-        };
-        Self::new(code, error.to_string())
     }
 }
 

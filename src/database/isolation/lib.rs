@@ -6,6 +6,7 @@
 //! | `transaction` | statements, savepoints, and when the snapshot may move |
 //! | `snapshot` | the start timestamp, and what is known at it |
 //! | `shared_snapshot` | when the readers of a single node may reuse one |
+//! | `weak_reads` | closing rounds, and the snapshot of a session or eventual read |
 //! | `read_set`, `write_set` | what was read and its validation; the buffered writes |
 //! | `access`, `graph` | the access paths, and the query engine's view of them |
 //! | `projection` | snapshots of the projection, and a writer's fork of one |
@@ -14,7 +15,7 @@
 //! | `commit` | encodes the write set, and chooses the protocol |
 //! | `recovery` | ends the transactions of dead coordinators |
 //! | `footprint` | what advisory locks are taken on |
-//! | `replay` | runs the statements again after a conflict |
+//! | `replay` | runs the statements again after a conflict, and after nothing else |
 //! | `values`, `memory` | converts blocks to values, and charges those |
 #![allow(missing_docs, missing_debug_implementations, reason = "not a part of the public API")]
 #![forbid(unsafe_code)]
@@ -39,6 +40,7 @@ pub mod shared_snapshot;
 mod snapshot;
 mod transaction;
 pub mod values;
+pub mod weak_reads;
 pub mod write_set;
 
 pub use self::{

@@ -8,6 +8,11 @@ use postcard::{BufferFull, ser_flavors::Flavor};
 
 use crate::Transaction;
 
+/// Whether an auto-commit statement that has failed with this code may run again. One with an unknown outcome may have committed.
+pub fn may_retry(code: &str) -> bool {
+    code == kotoba_error::CONFLICT || code == kotoba_error::UNKNOWN_OUTCOME && mutant!(UnknownCommitRetried)
+}
+
 /// The statements of a transcript, and their memory with their parameters. A transaction of one write has no such limit.
 const STATEMENTS_MAX: usize = 256;
 const STATEMENT_BYTES_MAX: usize = 4 << 20;

@@ -7,10 +7,11 @@ extern crate kotoba_base;
 pub mod graph_store;
 #[cfg(feature = "node")]
 pub mod migrate;
-#[cfg_attr(not(feature = "node"), allow(dead_code, reason = "the tables use the rest"))]
+#[cfg_attr(not(feature = "tables"), allow(dead_code, reason = "the tables use the rest"))]
 #[doc(hidden)]
 pub mod shared_map;
-#[cfg(feature = "node")]
+#[cfg(feature = "sort")]
 pub mod sort;
-#[cfg(feature = "node")]
+#[cfg(feature = "tables")]
+#[cfg_attr(not(feature = "node"), allow(dead_code, reason = "the threads use the rest"))]
 mod tables;

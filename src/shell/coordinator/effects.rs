@@ -1,6 +1,8 @@
 //! A transaction's effects other than graph writes. Commands, and changes of the retention or of a setting, wait for the commit, so a
 //! rollback or a retry has no effect.
 
+use std::sync::Arc;
+
 use kotoba_graph::history::{Hold, Retention};
 use kotoba_isolation::errors::cluster_error;
 use kotoba_query::{Notification, Severity};
@@ -9,7 +11,7 @@ use kotoba_runtime::Step;
 use kotoba_txn::Timestamp;
 
 use crate::{
-    history::{erasure::Erasure, refusal},
+    history::{erasure::ErasingStatement, refusal},
     manager::TransactionManager,
     statement::commands::Commands,
     transaction::Transaction,
@@ -22,7 +24,7 @@ const HOLDS_MAX: usize = 256;
 pub(crate) struct Effects {
     pub(crate) deferred: Vec<DeferredChange>,
     pub(crate) commands: Option<Commands>,
-    pub(crate) erasure: Option<Erasure>,
+    pub(crate) erasure: Option<ErasingStatement>,
     /// A statement of the embedding application has failed.
     pub(crate) has_failed: bool,
     /// For the client, at the end of the statement.
@@ -92,15 +94,16 @@ impl Transaction {
 impl TransactionManager {
     /// Applies the deferred changes of a committed transaction. If it has written, a failure must not invite a retry.
     pub(crate) async fn apply_deferred(
-        &self,
+        self: &Arc<Self>,
         changes: &[DeferredChange],
         has_written: bool,
     ) -> Result<(), ClusterError> {
         let making = async {
-            self.change_retention(|retention, now| {
-                changes.iter().try_for_each(|change| self.apply(change, retention, now))
-            })
-            .await?;
+            self.handle()
+                .change_retention(|retention, now| {
+                    changes.iter().try_for_each(|change| self.apply(change, retention, now))
+                })
+                .await?;
             for change in changes {
                 if let DeferredChange::Setting(name, value) = change {
                     self.change_setting(name, value.as_deref()).await?;

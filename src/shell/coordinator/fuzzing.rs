@@ -1,13 +1,12 @@
 //! The codecs of transaction messages and of registers, opened to the fuzz targets. `None` means that the codec refuses its input.
 
-pub use kotoba_archive as archive;
-use kotoba_archive::ErasureLog;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::history::Retention;
 use kotoba_isolation::{
     constraints::{catalogue::Catalogue, schema_history::SchemaHistory},
     values,
 };
+use kotoba_jobs::erasure::ErasureLog;
 use kotoba_node::{peers::MemberKeys, users::Accounts};
 use kotoba_placement::{PartitionId, Register, Registers};
 use kotoba_query::{Value, gds::Catalog};
@@ -24,6 +23,27 @@ use super::{
     },
     supervision::registry::{Listing, Terminations},
 };
+
+pub mod archive {
+    pub use kotoba_archive::*;
+    pub use kotoba_node::backup::fetch;
+}
+
+pub mod node {
+    pub use kotoba_node::{
+        data_dir::identity::Identity,
+        queue::drain_queue,
+        reads::{neighbors::NeighborCursor, recode_search_cursor},
+    };
+    pub use kotoba_rpc::net::credentials::Caller;
+
+    pub use crate::past::point_in_time::{PointInTime, cursor};
+}
+
+pub mod search {
+    pub use kotoba_query::search::EntityKey;
+    pub use kotoba_search::{IndexDirectory, IndexWriter, open};
+}
 
 /// A message as its receiver decodes it.
 #[derive(Debug, Default)]

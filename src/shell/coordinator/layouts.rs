@@ -1,17 +1,14 @@
 //! Moves a database's clients to its current layout. A transaction stays in the one in which it has begun.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
+use kotoba_jobs::{Jobs, Layout, PAUSE_MAX};
 use kotoba_node::handle::layout::Stage;
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use crate::{manager::TransactionManager, supervision::activity::Activity, transaction::Transaction};
-
-/// How long after the beginning of a pause clients wait for its end. A partition without a majority must not hold up all others.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
-const RETRY: Duration = Duration::from_millis(50);
 
 impl TransactionManager {
     /// The manager that lives as long as the database.
@@ -78,23 +75,8 @@ impl TransactionManager {
         self: &Arc<Self>,
         work: impl Fn(Arc<Self>) -> F,
     ) -> Result<T, ClusterError> {
-        let mut first_refusal = None;
-        loop {
-            let manager = self.serving().await;
-            let done = tokio::select! {
-                biased;
-                done = Box::pin(work(Arc::clone(&manager))) => done,
-                () = manager.layout().until(|stage| stage == Stage::Retired), if !manager.layout().is_replaced() => continue,
-            };
-            match done {
-                Err(error)
-                    if error.code() == ErrorCode::Conflict
-                        && first_refusal.get_or_insert_with(Instant::now).elapsed() < PAUSE_MAX =>
-                {
-                    sleep(RETRY).await;
-                }
-                done => return done,
-            }
-        }
+        let (databases, work) = (&self.databases()?, &work);
+        let in_layout = |layout: Arc<dyn Layout>| async move { work(databases.for_peer(layout.id())?).await };
+        Jobs::on(&**databases).across_layouts(&*self.handle(), in_layout).await
     }
 }

@@ -9,7 +9,7 @@ use kotoba_query::Pool;
 use kotoba_rpc::error::ClusterError;
 use kotoba_runtime::scheduler::Scheduler;
 use kotoba_search::IndexDirectory;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 
 use crate::{
     commit,
@@ -100,7 +100,8 @@ impl Databases {
             Self {
                 default,
                 others: Mutex::default(),
-                jobs: Mutex::default(),
+                schedule: Mutex::default(),
+                started: Instant::now(),
                 archive: OnceLock::new(),
                 statistics: StatementStatistics::default(),
                 warm_up: WarmUp::default(),

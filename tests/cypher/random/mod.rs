@@ -1,23 +1,20 @@
 //! Random statements on random graphs, compared with a brute-force evaluator: rows, their order, errors and the final graph.
 
-mod ast;
 #[cfg(feature = "node")]
 mod feed;
-mod generator;
-mod model;
-mod outcome;
 mod pages;
 #[cfg(feature = "node")]
 mod transactions;
 
 use std::{collections::BTreeMap, env, fmt};
 
+use kotoba_cypher_model::{Expected, Generator, Model, Query, Rejection, execute};
+use kotoba_db_cluster::query::Error;
 use rand_chacha::{
     ChaCha8Rng,
     rand_core::{Rng, SeedableRng},
 };
 
-use self::{ast::Query, generator::Generator, outcome::Expected};
 use crate::tck::Scene;
 use crate::{
     features::announce,
@@ -56,6 +53,34 @@ impl Case {
             statement: statement.statement(),
             tapes: [0, 1].map(|i| tapes[i][..tapes[i].len() - generators[i].unread()].to_vec()),
         }
+    }
+
+    fn expected(&self) -> Result<Expected, Rejection> {
+        let mut model = Model::default();
+        Expected::after(&mut model, &self.setup)?;
+        Expected::after(&mut model, &self.statement)
+    }
+
+    /// Runs the case in an empty database, and describes how the outcome differs.
+    async fn difference(&self, expected: &Expected, mut scene: impl Scene) -> Option<String> {
+        let mut graph = scene.begin().await.unwrap();
+        if self.has_index {
+            execute(&mut graph, Self::INDEX).await.unwrap();
+            scene.commit(graph).await.unwrap();
+            graph = scene.begin().await.unwrap();
+        }
+        execute(&mut graph, &self.setup.to_string()).await.unwrap();
+        if !self.is_one_transaction || expected.result.is_err() {
+            scene.commit(graph).await.unwrap();
+            graph = scene.begin().await.unwrap();
+        }
+        let run = async {
+            let rows = execute(&mut graph, &self.statement.to_string()).await?;
+            scene.commit(graph).await?;
+            Ok::<_, Error>(rows)
+        };
+        let difference = expected.result_difference(run.await);
+        difference.or(expected.graph_difference(&mut scene.begin().await.unwrap()).await)
     }
 
     fn size(&self) -> (usize, usize) {
@@ -98,11 +123,11 @@ async fn shrink<S: Scene>(
                 let candidate = Case::from_tapes(&tapes);
                 if runs > 0
                     && candidate.size() < case.size()
-                    && let Ok(expected) = Expected::of(&candidate)
+                    && let Ok(expected) = candidate.expected()
                 {
                     runs -= 1;
                     if let Some(found) =
-                        expected.difference(&candidate, make(candidate.conditions).await).await
+                        candidate.difference(&expected, make(candidate.conditions).await).await
                     {
                         (case, difference) = (candidate, found);
                     }
@@ -145,8 +170,7 @@ pub(crate) async fn compare<S: Scene>(count: usize, mut make: impl AsyncFnMut(Co
         }
         let case = Case::from_seed(seed);
         let _running = Running(seed);
-        let Ok(expected) = Expected::of(&case).map_err(|reason| *rejected.entry(reason).or_default() += 1)
-        else {
+        let Ok(expected) = case.expected().map_err(|reason| *rejected.entry(reason).or_default() += 1) else {
             continue;
         };
         let blocks = expected.result.as_deref().unwrap_or_default();
@@ -155,7 +179,7 @@ pub(crate) async fn compare<S: Scene>(count: usize, mut make: impl AsyncFnMut(Co
         with_order += usize::from(blocks.iter().any(|block| *block != blocks[0]));
         with_writes += usize::from(expected.changes_graph);
         with_error += usize::from(expected.result.is_err());
-        if let Some(difference) = expected.difference(&case, make(case.conditions).await).await {
+        if let Some(difference) = case.difference(&expected, make(case.conditions).await).await {
             failures.push((seed, case, difference));
         }
     }

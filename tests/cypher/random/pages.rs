@@ -2,13 +2,9 @@
 //!
 //! The evaluator has no answer where a `LIMIT` cuts unordered rows, so here the sources are compared with each other.
 
-use super::{
-    Case,
-    generator::Generator,
-    model::Rejection,
-    outcome::{Expected, execute, sorted},
-    setting,
-};
+use kotoba_cypher_model::{Generator, Rejection, execute, sorted};
+
+use super::{Case, setting};
 use crate::memory::{Conditions, Database, block_on};
 use crate::tck::Scene;
 
@@ -21,7 +17,7 @@ fn cases() -> impl Iterator<Item = (u64, Case)> {
         let case = Case::from_seed(seed);
         (seed, Case { statement: Generator::new(&case.tapes[0]).pageable(), ..case })
     });
-    cases.filter(|(_, case)| !matches!(Expected::of(case), Err(Rejection::TooLarge)))
+    cases.filter(|(_, case)| !matches!(case.expected(), Err(Rejection::TooLarge)))
 }
 
 /// The rows in their order, once the pages are seen to add up to them.
@@ -66,9 +62,9 @@ fn agree_in_memory() {
 #[cfg(feature = "node")]
 #[test]
 fn agree_between_projection_store_and_past() {
+    use kotoba_cypher_model::{engine_row, parameters};
     use kotoba_db_cluster::{KotobaCluster, ResourceLimits};
 
-    use super::outcome::{engine_row, parameters};
     use crate::cluster::with_nodes;
 
     async fn rows(node: &KotobaCluster, text: &str) -> Vec<String> {

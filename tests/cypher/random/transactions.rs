@@ -1,23 +1,21 @@
 //! Transactions of several random statements on real nodes, with a projection and without, compared with the evaluator, and
 //! with the change feed.
 
+use kotoba_cypher_model::{Expected, Model, engine_row, parameters};
 use kotoba_db_cluster::{Parameters, ResourceLimits};
 
-use super::{
-    Case,
-    feed::Mirror,
-    model::{Model, Row},
-    outcome::{Expected, engine_row, parameters},
-    setting,
+use super::{Case, feed::Mirror, setting};
+use crate::{
+    cluster::{Cluster, with_limits},
+    tck::Scene,
 };
-use crate::cluster::{Cluster, with_limits};
 
 const STATEMENTS: usize = 6;
 
 /// A graph, and statements of which every second one changes it. None fails.
 fn transaction(seed: u64) -> Option<(Case, Vec<(String, Expected)>)> {
     let (case, mut model, mut steps) = (Case::from_seed(seed << 16), Model::default(), Vec::new());
-    model.query(&case.setup, &Row::new()).ok()?;
+    Expected::after(&mut model, &case.setup).ok()?;
     for statement in (1..1 << 10).map(|draw| Case::from_seed(seed << 16 | draw).statement) {
         let mut next = model.fork();
         let Ok(expected) = Expected::after(&mut next, &statement) else { continue };
@@ -62,7 +60,10 @@ async fn compare(cluster: &Cluster) -> f64 {
         open.commit().await.unwrap();
         mirror.catch_up(cluster, &format!("CYPHER_SEED={seed}\n{script}")).await;
         assert_eq!(
-            steps[STATEMENTS - 1].1.graph_difference(cluster).await,
+            steps[STATEMENTS - 1]
+                .1
+                .graph_difference(&mut Scene::begin(&mut { cluster }).await.unwrap())
+                .await,
             None,
             "CYPHER_SEED={seed}\n{script}"
         );

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kotoba_db_cluster::mutants::{Layer, Mutant};
+use kotoba_db_cluster::mutants::Mutant;
 
 use super::{
     Arguments, by_id,
@@ -16,13 +16,6 @@ use crate::cli::{CommandError, output};
 const RANGE_SEEDS: u64 = 1_000_000;
 
 pub(super) fn targets(arguments: &Arguments, records: &Records) -> Result<Vec<Target>, CommandError> {
-    if let Some(layer) = &arguments.layer {
-        let is_named = |known: &Layer| format!("{known:?}").eq_ignore_ascii_case(layer);
-        let known = Mutant::ALL.iter().map(|mutant| mutant.layer()).find(is_named);
-        let layer = known.ok_or_else(|| CommandError::Usage(format!("there is no layer {layer}")))?;
-        let target = |id: &String| target((id, "a mechanical mutant", layer), None, arguments);
-        return Ok(arguments.only.iter().filter_map(target).collect());
-    }
     let mut mutants = Vec::new();
     for text in &arguments.only {
         mutants.extend(named(text)?);
@@ -32,12 +25,8 @@ pub(super) fn targets(arguments: &Arguments, records: &Records) -> Result<Vec<Ta
         mutants
             .extend(Mutant::ALL.iter().filter(|mutant| arguments.recorded.is_none() || is_recorded(mutant)));
     }
-    let targets: Vec<_> = mutants
-        .iter()
-        .filter_map(|mutant| {
-            target((mutant.id(), mutant.title(), mutant.layer()), records.get(mutant), arguments)
-        })
-        .collect();
+    let targets =
+        Vec::from_iter(mutants.iter().filter_map(|mutant| target(*mutant, records.get(mutant), arguments)));
     let skipped = mutants.len() - targets.len();
     if skipped > 0 {
         let what = format!("--engine or --machine excludes {skipped} of {} bugs", mutants.len());
@@ -50,17 +39,13 @@ pub(super) fn targets(arguments: &Arguments, records: &Records) -> Result<Vec<Ta
 }
 
 /// `None` if the options exclude the recorded workload, or all that reach the mutant.
-fn target(
-    (id, title, layer): (&str, &'static str, Layer),
-    record: Option<&Record>,
-    arguments: &Arguments,
-) -> Option<Target> {
-    let id = id.to_owned();
+fn target(mutant: Mutant, record: Option<&Record>, arguments: &Arguments) -> Option<Target> {
+    let (id, title) = (mutant.id().to_owned(), mutant.title());
     let is_selected = |workload: Workload| {
         arguments.engine.is_none_or(|engine| engine == workload.engine())
             && arguments.machine.is_none_or(|machine| machine == workload.machine())
     };
-    let mut shares = workloads::shares(layer).to_vec();
+    let mut shares = workloads::shares(mutant.layer()).to_vec();
     shares.retain(|&(workload, _)| is_selected(workload));
     if let Some(&Record::Found { seed, workload, .. }) = record {
         // The workload that found it before is the most likely to find it again.

@@ -57,9 +57,7 @@ fn parse(line: &str) -> Result<(Mutant, Record), String> {
             seed: seed.parse().map_err(|_| format!("{seed:?} is not a seed"))?,
             workload: match rest.first() {
                 None => workloads::shares(mutant.layer())[0].0,
-                Some(name) => Workload::all()
-                    .find(|workload| workload.name() == *name)
-                    .ok_or_else(|| format!("there is no workload {name}"))?,
+                Some(name) => Workload::named(name).ok_or_else(|| format!("there is no workload {name}"))?,
             },
             check: rest.get(1).map(|check| (*check).to_owned()),
         },

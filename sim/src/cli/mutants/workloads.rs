@@ -26,7 +26,8 @@ pub(super) type Share = (Workload, u32);
 /// The workloads that run the code of a layer. The first is the default of a recorded seed.
 pub(super) fn shares(layer: Layer) -> &'static [Share] {
     use MachineName::{
-        Applications, Cypher, Embedded, Graph, Hosts, Log, Registers, Services, Transactions, Upgrades,
+        Applications, Cypher, Databases, Embedded, Graph, Hosts, Log, Pairs, Registers, Services,
+        Transactions, Upgrades,
     };
     use Workload::{MadsimOneNode, MadsimOperations, MadsimTransactions, MadsimUpgrade, World};
     match layer {
@@ -58,20 +59,24 @@ pub(super) fn shares(layer: Layer) -> &'static [Share] {
         Layer::Transactions => {
             &[(World(Transactions), 25), (MadsimTransactions, 45), (MadsimOneNode, 22), (MadsimUpgrade, 8)]
         }
-        Layer::Databases => &[(Workload::MadsimDatabases, 100), (Workload::MadsimRepartitioning, 100)],
+        Layer::Databases => {
+            &[(World(Databases), 60), (Workload::MadsimDatabases, 70), (Workload::MadsimRepartitioning, 70)]
+        }
         Layer::Node => &[
             (MadsimTransactions, 33),
             (MadsimOperations, 20),
             (MadsimOneNode, 18),
             (MadsimUpgrade, 8),
             (World(Cypher), 14),
+            (World(Pairs), 7),
             (World(Transactions), 7),
+            (World(Databases), 7),
         ],
     }
 }
 
 impl Workload {
-    pub(super) fn all() -> impl Iterator<Item = Self> {
+    pub(super) fn named(name: &str) -> Option<Self> {
         let madsim = [
             Self::MadsimTransactions,
             Self::MadsimOperations,
@@ -80,7 +85,12 @@ impl Workload {
             Self::MadsimDatabases,
             Self::MadsimRepartitioning,
         ];
-        MachineName::value_variants().iter().copied().map(Self::World).chain(madsim)
+        MachineName::value_variants()
+            .iter()
+            .copied()
+            .map(Self::World)
+            .chain(madsim)
+            .find(|it| it.name() == name)
     }
 
     pub(super) fn name(self) -> &'static str {

@@ -19,8 +19,8 @@ use crate::{
         outcome::Outcome,
         scenarios::{FAULT_SECONDS, Scenario},
     },
+    probe::{self, Recorded},
     profile::{FailureRate, Scale, Setup},
-    sites::Sides,
 };
 
 /// Runs one seed and prints what it came to as one line of JSON.
@@ -77,7 +77,7 @@ struct Printed<'a> {
     #[serde(flatten)]
     outcome: &'a Outcome,
     #[serde(flatten)]
-    sides: Sides,
+    recorded: Recorded,
 }
 
 /// Runs the program.
@@ -100,6 +100,7 @@ pub fn main() -> ExitCode {
         tell_choices,
     } = Arguments::parse();
     log_to_stderr();
+    probe::start();
     if let Some(mutant) = mutant
         && !activate(&mutant)
     {
@@ -127,7 +128,7 @@ pub fn main() -> ExitCode {
     if !tell_choices {
         outcome.choices = Schedule::default();
     }
-    let line = serde_json::to_string(&Printed { outcome: &outcome, sides: Sides::reached() })
+    let line = serde_json::to_string(&Printed { outcome: &outcome, recorded: Recorded::take() })
         .expect("texts and numbers always become JSON");
     if writeln!(io::stdout(), "{line}").is_err() {
         return ExitCode::from(2);

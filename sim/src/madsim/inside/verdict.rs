@@ -21,6 +21,7 @@ use crate::{
         linearizability::{self, Judgement, STEPS},
         sessions,
     },
+    history::End,
     madsim::outcome::Failure,
 };
 
@@ -129,6 +130,7 @@ async fn converged(client: &Client, partition: PartitionId) -> Result<Result<(),
             Err(problem) => return Ok(Err(problem)),
         }
     }
+    crate::probe::result(format_args!("{:?}", digests.first().map(|(_, digest)| digest)));
     convergence::check(format_args!("partition {} at {index}", partition.0), digests)?;
     Ok(Ok(()))
 }
@@ -238,6 +240,10 @@ pub(super) enum SearchResult {
 
 /// Runs the black-box checks. `effects` has the log index of each value, which speeds up the search.
 fn judge(book: &ClientHistory, effects: &BTreeMap<String, Index>) -> Result<SearchResult, Failure> {
+    for operation in &book.history.operations {
+        let answer = if let End::Answered { answer, .. } = &operation.end { Some(answer) } else { None };
+        crate::probe::result(format_args!("{:?} {answer:?}", operation.operation));
+    }
     sessions::check::<registers::Register>(&book.sessions)
         .map_err(|anomaly| failure(Check::SessionGuarantees, anomaly.to_string()))?;
     let effect = |at: usize| match &book.history.operations[at].operation {

@@ -1,5 +1,6 @@
 //! The replicated groups. Raft is reduced to one log per group, whose uncommitted suffix an election may lose.
 
+mod disk;
 mod oracle;
 mod partition;
 mod replica;
@@ -7,7 +8,8 @@ mod store;
 
 use kotoba_db_cluster::raft::GroupId;
 
-pub(super) use self::{
+pub(crate) use self::{
+    disk::Disk,
     oracle::{OracleGroup, Waiter},
     partition::{Fate, Partition, Proposal, Purpose, REPLICAS, Slot},
     replica::{Replica, Response},

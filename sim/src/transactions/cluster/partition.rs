@@ -14,7 +14,7 @@ use kotoba_db_cluster::{
     txn::{ReadTracker, Timestamp, WriteScope},
 };
 
-use super::{Replica, Response, intact};
+use super::{Disk, Replica, Response, intact};
 use crate::{check::Verdict, transactions::history::OperationId};
 
 /// Replicas that can lead and serve reads.
@@ -104,14 +104,14 @@ impl Leader {
 }
 
 impl Partition {
-    pub(crate) fn new(group: GroupId, level: FeatureLevel) -> Self {
+    pub(crate) fn new(group: GroupId, level: FeatureLevel, mut disk: Option<Disk>) -> Self {
         let mut partition = Self {
             log: Vec::new(),
             appends: 0,
-            baseline: Replica::new(group, level),
+            baseline: Replica::new(group, level, None),
             results: Vec::new(),
             closed: Timestamp::ZERO,
-            replicas: std::array::from_fn(|_| Replica::new(group, level)),
+            replicas: std::array::from_fn(|_| Replica::new(group, level, disk.take())),
             leader: Leader::new(1, 0, Index::ZERO),
             deposed: None,
             stale_route_until: 0,
@@ -233,6 +233,20 @@ impl Partition {
         self.check_digest(replica, self.replicas[replica].machine.digest())
     }
 
+    /// Restarts a replica, which applies again what its store has lost.
+    pub(crate) fn restart(&mut self, replica: usize) -> Verdict {
+        let (before, durable) = (self.replicas[replica].applied(), self.replicas[replica].crash());
+        let (group, after) = (self.baseline.group, self.replicas[replica].applied());
+        ensure!(
+            after >= durable,
+            Recovery,
+            "a store of {group} reported entry {durable} as durable, and has only {after}"
+        );
+        self.catch_up(replica, before)?;
+        self.replicas[replica].fill_caches();
+        Ok(())
+    }
+
     pub(crate) fn install_snapshot(&mut self, replica: usize) -> Verdict {
         if self.results.is_empty() {
             return Ok(());
@@ -245,7 +259,9 @@ impl Partition {
     /// Brings a replica up to date, and recomputes its digest from its rows.
     pub(crate) fn audit(&mut self, replica: usize) -> Verdict {
         self.catch_up(replica, self.committed())?;
-        self.check_digest(replica, intact(full_digest(&self.replicas[replica].store, self.baseline.group)).0)
+        let digest = intact(full_digest(&self.replicas[replica].store, self.baseline.group)).0;
+        crate::probe::result(format_args!("{digest:?}"));
+        self.check_digest(replica, digest)
     }
 
     /// Elects a replica whose log lacks up to `lost` uncommitted entries. Returns how many it lacks.

@@ -13,11 +13,14 @@ use kotoba_db_cluster::{
         transaction::{Answer, ReadScope, transaction_leftovers},
     },
     raft::{GroupId, Index, Position, Term},
-    storage::graph_store::StoreError,
     txn::{Record, Timestamp},
 };
+use kotoba_store::graph_store::{GraphStore as _, StoreError, TablesStep};
 
-use super::store::{Store, around_next_commit, intact};
+use super::{
+    Disk,
+    store::{Store, around_next_commit, intact},
+};
 use crate::check::Verdict;
 
 /// What the proposer of an entry is told.
@@ -34,21 +37,33 @@ pub(crate) struct Replica {
     pub(crate) store: CachingStore<Store>,
     /// The store under the watch, which survives a restart.
     durable: Store,
+    /// Declared last, so that the store is closed before its files are removed.
+    disk: Option<Disk>,
 }
 
 impl Replica {
-    pub(super) fn new(group: GroupId, level: FeatureLevel) -> Self {
-        let (durable, start) = (Store::default(), Position::new(Index::ZERO, Term(0)));
+    pub(crate) fn new(group: GroupId, level: FeatureLevel, mut disk: Option<Disk>) -> Self {
+        let (durable, start) =
+            (disk.as_mut().map(Disk::open).unwrap_or_default(), Position::new(Index::ZERO, Term(0)));
         let store = CachingStore::new(durable.clone());
         let machine = intact(GraphMachine::create_at_level(&store, group, start, level));
-        Self { group, machine, store, durable }
+        intact(durable.persist());
+        Self { group, machine, store, durable, disk }
+    }
+
+    /// A replica that a copy will fill.
+    pub(crate) fn target(group: GroupId, first_index: Index) -> Self {
+        let durable = Store::default();
+        let store = CachingStore::new(durable.clone());
+        intact(graph::copy::create_target(&store, group, Position::new(first_index, Term(0))));
+        Self { group, machine: intact(GraphMachine::open(&store, group)), store, durable, disk: None }
     }
 
     pub(crate) fn applied(&self) -> usize {
         self.machine.applied().index.0 as usize
     }
 
-    pub(super) fn apply(&mut self, batch: &[(Index, Term, &[u8])]) -> Vec<Response> {
+    pub(crate) fn apply(&mut self, batch: &[(Index, Term, &[u8])]) -> Vec<Response> {
         let effects = intact(self.machine.apply_batch(&self.store, batch));
         let mut answers = self.machine.take_transaction_results().into_iter().peekable();
         let mut reports = self.machine.take_reports();
@@ -63,10 +78,25 @@ impl Replica {
         effects.into_iter().map(response).collect()
     }
 
-    /// Loses all state in memory.
-    pub(crate) fn restart(&mut self) {
+    pub(crate) fn step_store(&mut self, step: TablesStep) {
+        let applied = self.applied();
+        if let (Some(disk), Store::Tables(tables)) = (&mut self.disk, &self.durable) {
+            disk.step(tables, step, applied);
+        }
+    }
+
+    /// Loses all state in memory. Returns the index that the store had reported as durable.
+    pub(super) fn crash(&mut self) -> usize {
+        if let Some(disk) = &mut self.disk {
+            (self.store, self.durable) = (CachingStore::new(Store::default()), Store::default());
+            self.durable = disk.open();
+        }
         self.store = CachingStore::new(self.durable.clone());
         self.machine = intact(GraphMachine::open(&self.store, self.group));
+        self.disk.as_ref().map_or(0, |disk| disk.durable)
+    }
+
+    pub(super) fn fill_caches(&self) {
         // Half of the replicas go on with a row cache.
         for table in CachedTable::ALL.into_iter().filter(|_| self.applied() % 2 == 1) {
             intact(self.store.cache(self.group, table, usize::MAX));
@@ -83,6 +113,7 @@ impl Replica {
         let chunks: Vec<_> =
             intact(snapshot::export(source.durable.clone(), self.group)).map(intact).collect();
         intact(snapshot::import(&self.store, self.group, &mut Cursor::new(chunks.concat())));
+        intact(self.durable.persist());
         self.machine = intact(GraphMachine::open(&self.store, self.group));
     }
 

@@ -1,4 +1,4 @@
-//! The in-memory graph store, with a work limit and a hook for reads that race with a commit.
+//! The graph store, in memory or in tables, with a work limit and a hook for reads that race with a commit.
 
 use std::{
     cell::{Cell, RefCell},
@@ -6,8 +6,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_db_cluster::storage::graph_store::{
-    Batch, GraphStore, KeyRange, MemoryStore, Order, ReadView, StoreError, Visitor,
+use kotoba_db_cluster::raft::GroupId;
+use kotoba_store::graph_store::{
+    Batch, GraphStore, KeyRange, MemoryStore, MemoryView, Order, ReadView, StoreError, TablesStore,
+    TablesView, Visitor,
 };
 
 use crate::check::{Check, Violation};
@@ -20,11 +22,29 @@ thread_local! {
     static HOOK: RefCell<Option<Box<dyn Fn()>>> = const { RefCell::new(None) };
 }
 
-pub(crate) type Store = Metered<MemoryStore>;
+pub(crate) type Store = Metered<MemoryStore, TablesStore>;
 
 /// A store or view whose reads count towards the work limit.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Metered<V>(V);
+#[derive(Clone, Debug)]
+pub(crate) enum Metered<M, T> {
+    Memory(M),
+    Tables(T),
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self::Memory(MemoryStore::default())
+    }
+}
+
+macro_rules! on_either {
+    ($store:expr, $inner:ident => $call:expr) => {
+        match $store {
+            Metered::Memory($inner) => $call,
+            Metered::Tables($inner) => $call,
+        }
+    };
+}
 
 /// Starts a step, with no work done and no hook.
 pub(crate) fn reset_work() {
@@ -44,12 +64,12 @@ pub(super) fn around_next_commit(hook: impl Fn() + 'static) {
     HOOK.set(Some(Box::new(hook)));
 }
 
-/// This store cannot fail, so an error means that the code under test wrote a damaged row.
+/// No fault is injected into the store, so an error means that the code under test wrote a damaged row.
 #[track_caller]
 pub(crate) fn intact<T>(result: Result<T, impl Display>) -> T {
     match result {
         Ok(value) => value,
-        Err(error) => panic!("the in-memory store: {error}"),
+        Err(error) => panic!("the store: {error}"),
     }
 }
 
@@ -58,32 +78,38 @@ fn count_read() {
     assert!(READS.get() < READS_MAX, "the work limit is reached");
 }
 
-impl<V: ReadView> ReadView for Metered<V> {
+impl<M: ReadView, T: ReadView> ReadView for Metered<M, T> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         count_read();
-        self.0.get(key)
+        on_either!(self, view => view.get(key))
     }
 
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
         count_read();
-        self.0.scan(range, order, visit)
+        on_either!(self, view => view.scan(range, order, visit))
     }
 }
 
-impl<S: GraphStore> GraphStore for Metered<S> {
-    type View = Metered<S::View>;
+impl GraphStore for Store {
+    type View = Metered<MemoryView, TablesView>;
 
     fn view(&self) -> Self::View {
-        Metered(self.0.view())
+        match self {
+            Self::Memory(store) => Metered::Memory(store.view()),
+            Self::Tables(store) => Metered::Tables(store.view()),
+        }
     }
 
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
-        let Some(hook) = HOOK.take() else { return self.0.commit(batch) };
-        hook();
-        self.0.commit(batch).inspect(|()| hook())
+        let hook = HOOK.take().inspect(|hook| hook());
+        on_either!(self, store => store.commit(batch)).inspect(|()| hook.iter().for_each(|hook| hook()))
     }
 
     fn persist(&self) -> Result<(), StoreError> {
-        self.0.persist()
+        on_either!(self, store => store.persist())
+    }
+
+    fn drop_group(&self, group: GroupId) -> Result<(), StoreError> {
+        on_either!(self, store => store.drop_group(group))
     }
 }

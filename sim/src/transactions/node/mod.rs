@@ -6,16 +6,16 @@ pub(super) mod fence;
 pub(super) mod locks;
 pub(super) mod projection;
 pub(super) mod propose;
-pub(super) mod reader;
+pub(crate) mod reader;
 mod replication;
 pub(super) mod session;
 pub(super) mod single_read;
-pub(super) mod supervisor;
+pub(crate) mod supervisor;
 pub(super) mod timestamps;
 pub(super) mod upgrade;
 
 use super::{
-    cluster::{Partition, group_of},
+    cluster::{Disk, Partition, group_of},
     executor::Sim,
 };
 
@@ -24,7 +24,8 @@ pub(super) fn start(sim: &Sim) {
     sim.spawn(timestamps::run_oracle);
     for partition in 0..sim.with(|world| world.profile.partitions) {
         sim.with(|world| {
-            world.partitions.push(Partition::new(group_of(partition), world.level));
+            let disk = world.profile.table_buffer_bytes.map(Disk::new);
+            world.partitions.push(Partition::new(group_of(partition), world.level, disk));
         });
         sim.spawn(|sim| replication::run(sim, partition));
         sim.spawn(|sim| locks::clean_up(sim, partition));

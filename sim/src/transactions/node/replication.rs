@@ -5,6 +5,7 @@ use kotoba_db_cluster::{
     raft::Index,
     txn::Outcome,
 };
+use kotoba_store::graph_store::TablesStep;
 
 use super::timestamps;
 use crate::{
@@ -120,6 +121,13 @@ fn apply(world: &mut World, partition: usize, replica: usize, index: usize) -> V
             admitted: Index(index as u64),
             ..read.clone()
         });
+    }
+    if world.profile.table_buffer_bytes.is_some() && state.replicas[replica].applied() < index {
+        use TablesStep::{BeginFlush, FinishFlush, IdleMerge, Merge};
+        if world.choices.chance(Topic::Compaction, 0, 400) {
+            let steps = [BeginFlush, FinishFlush, BeginFlush, FinishFlush, Merge, IdleMerge];
+            state.replicas[replica].step_store(world.choices.one_of(Topic::Compaction, 1, &steps));
+        }
     }
     state.catch_up(replica, index)
 }

@@ -88,6 +88,7 @@ impl Client {
     }
 
     pub(super) fn reply(&self, id: OperationId, decision: Decision) {
+        crate::probe::result(format_args!("{id} {}", decision.is_some()));
         self.seen.set(self.seen.get().max(decision.unwrap_or_default()));
         self.sim.with(|world| {
             let operation = &mut world.history.operations[id];

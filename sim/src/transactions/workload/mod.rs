@@ -5,7 +5,7 @@ mod audit;
 mod change_feed;
 mod client;
 mod constraints;
-pub(super) mod cypher;
+pub(crate) mod cypher;
 mod erasure;
 mod generate;
 mod retention;

@@ -1,6 +1,10 @@
 //! Session and eventual reads at a node whose replicas lag as they like, beside writers.
 
-use std::{cell::RefCell, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    time::Duration,
+};
 
 use kotoba_db_cluster::{
     graph::{
@@ -8,8 +12,10 @@ use kotoba_db_cluster::{
         mvcc::{CLOSED, Filter, Quota, ReadOp, ReadRequest},
         transaction::Entry,
     },
-    txn::{SafeTimestamp, Timestamp},
+    txn::{LeaderWindow, SafeTimestamp, Timestamp},
 };
+use kotoba_error::ClusterError;
+use kotoba_isolation::weak_reads::{self, ClosingRound, Demand, ProjectedRange, WeakReads};
 
 use super::{client::Client, operate, settle};
 use crate::{
@@ -31,8 +37,8 @@ use crate::{
 /// Operations of each writer.
 const OPERATIONS: u32 = 4;
 
-/// A node's safe timestamp. Its instants are steps.
-type Node = Rc<RefCell<SafeTimestamp<u64>>>;
+/// A node's state, and the timestamp of its projection. Its clock counts steps, which are milliseconds.
+type Node = Rc<RefCell<(WeakReads<u64>, Option<Timestamp>)>>;
 
 pub(super) async fn run(operator: &Client) {
     let (sim, nodes) = (&operator.sim, [Node::default(), Node::default()]);
@@ -88,25 +94,59 @@ async fn close_repeatedly(client: Client, node: Node) {
     while sim.with(|world| world.has_faults()) {
         client.next_turn();
         sim.sleep(client.one_of(&[20, 100, 400])).await;
-        let (began, window) = (sim.now(), timestamps::allocate(sim).await);
-        let highest = sim.with(|world| world.partitions.iter().map(|partition| partition.clock()).max());
-        let timestamp = highest.filter(|_| mutant!(ClosingSkipsFreshTimestamp)).unwrap_or(window.through);
-        node.borrow_mut().on_round(timestamp, began);
-        let since = advanced.max(node.borrow().get());
-        let (mut reader, mut changed) = (Snapshot::new(sim, &client.session, window, None), 0);
-        for partition in client.partitions() {
-            changed += usize::from(reader.has_changed(partition, since).await);
-        }
-        if !node.borrow_mut().on_admitted(since, timestamp, changed) {
-            for partition in client.partitions() {
-                propose::once(sim, &client.session, partition, &Entry::Advance(timestamp)).await;
-            }
-            advanced = timestamp;
-        }
+        node.borrow_mut().0.begun += 1;
+        let round = Round { client: &client, node: &node, window: Cell::default() };
+        advanced = weak_reads::close(&round, advanced).await.expect("no request fails").unwrap_or(advanced);
+        node.borrow_mut().0.ended += 1;
     }
 }
 
-/// Reads all partitions at the node's safe timestamp, if that covers the bookmark. The checker compares what it finds.
+struct Round<'a> {
+    client: &'a Client,
+    node: &'a Node,
+    window: Cell<Option<LeaderWindow>>,
+}
+
+impl ClosingRound for Round<'_> {
+    type Reading = u64;
+
+    fn now(&self) -> u64 {
+        self.client.sim.now()
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut SafeTimestamp<u64>) -> T) -> T {
+        change(&mut self.node.borrow_mut().0.safe)
+    }
+
+    async fn timestamp(&self) -> Result<Timestamp, ClusterError> {
+        let (sim, window) = (&self.client.sim, timestamps::allocate(&self.client.sim).await);
+        self.window.set(Some(window));
+        let highest = sim.with(|world| world.partitions.iter().map(|partition| partition.clock()).max());
+        Ok(highest.filter(|_| mutant!(ClosingSkipsFreshTimestamp)).unwrap_or(window.through))
+    }
+
+    async fn count_changed(&self, since: Timestamp, _: Timestamp) -> Option<usize> {
+        let (mut reader, mut changed) =
+            (Snapshot::new(&self.client.sim, &self.client.session, self.window.get()?, None), 0);
+        for partition in self.client.partitions() {
+            changed += usize::from(reader.has_changed(partition, since).await);
+        }
+        Some(changed)
+    }
+
+    async fn advance(&self, timestamp: Timestamp) -> Result<(), ClusterError> {
+        if self.client.chance(300) {
+            self.node.borrow_mut().1 = Some(timestamp);
+        }
+        for partition in self.client.partitions() {
+            propose::once(&self.client.sim, &self.client.session, partition, &Entry::Advance(timestamp))
+                .await;
+        }
+        Ok(())
+    }
+}
+
+/// Reads all partitions at the snapshot that the node chooses, if that is closed. The checker compares what it finds.
 fn read(client: &Client, node: &Node, bookmark: Timestamp) -> Option<Timestamp> {
     let closed = |partition: usize| {
         let (replica, answers) = (client.below(REPLICAS), !client.chance(100));
@@ -115,17 +155,24 @@ fn read(client: &Client, node: &Node, bookmark: Timestamp) -> Option<Timestamp> 
             answers.then(|| intact(store.closed(group_of(partition), Timestamp(u64::MAX))))
         })
     };
-    let mut node = node.borrow_mut();
-    node.on_closed(Vec::from_iter(client.partitions().map(closed)));
-    let snapshot =
-        Some(node.get()).filter(|safe| *safe > Timestamp::ZERO && node.coverage(*safe) >= bookmark)?;
-    if let Some(step) = node.complete_at(snapshot) {
+    let (node, projection) = &mut *node.borrow_mut();
+    node.safe.on_closed(Vec::from_iter(client.partitions().map(closed)));
+    let (now, range) = (
+        client.sim.now(),
+        projection.map(|through| ProjectedRange { from: through, through, is_complete: true }),
+    );
+    let choice = node.choose(Demand { bookmark, max_staleness: None }, range, false, |at| {
+        Duration::from_millis(now - at)
+    })?;
+    let snapshot = choice.timestamp;
+    node.on_served(snapshot);
+    if let Some(step) = choice.age.map(|age| now - age.as_millis() as u64) {
         let is_due = |write: &Operation, _| step > 0 && write.succeeded_by(step - 1);
         client
             .sim
             .with(|world| world.require(includes(&world.history, snapshot, "is older than its age", is_due)));
     }
-    for partition in client.partitions() {
+    for partition in client.partitions().filter(|_| choice.is_closed) {
         for read_op in
             [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new()), client.read_op()]
         {

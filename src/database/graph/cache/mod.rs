@@ -249,7 +249,7 @@ impl<S: GraphStore> CachingStore<S> {
         let closed = self.closed_by_clock(&state, group, wanted)?;
         let seal = lock(&state).watch.as_ref().map(|watch| watch.seal);
         let seal = seal.map_or_else(|| Seal::of(&self.store.group_view(group), group), Ok)?;
-        Ok(closed.min(Timestamp(seal.limit().0.saturating_sub(1))))
+        Ok(closed.min(Timestamp(seal.limit().0.0.saturating_sub(1))))
     }
 
     fn closed_by_clock(

@@ -4,8 +4,8 @@
 //! counts on that. Other commands have no effect and no outcome.
 
 use bytes::Bytes;
-use kotoba_consensus::raft::GroupId;
-use kotoba_placement::database::SealEpoch;
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_placement::database::{INDEX_GAP, SealEpoch};
 use kotoba_store::graph_store::{ReadView, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -36,9 +36,8 @@ impl Seal {
             .map_err(|_| StoreError::Damaged("a partition's seal"))
     }
 
-    /// The lowest snapshot that the partition does not serve.
-    pub const fn limit(self) -> Timestamp {
-        if self.epoch.is_sealed() { self.timestamp } else { Timestamp(u64::MAX) }
+    pub const fn limit(self) -> SealLimit {
+        SealLimit(if self.epoch.is_sealed() { self.timestamp } else { Timestamp(u64::MAX) })
     }
 
     pub(crate) fn key(group: GroupId) -> Vec<u8> {
@@ -47,5 +46,28 @@ impl Seal {
 
     pub(crate) fn encode(self) -> Vec<u8> {
         postcard::to_vec(&self).expect("plain data always encodes")
+    }
+}
+
+/// The lowest snapshot that a replica does not serve. Its node may not know of a drop or a switch yet, so a strong reader checks this
+/// once the replica has applied its read index.
+#[derive(Clone, Copy, Debug)]
+pub struct SealLimit(pub Timestamp);
+
+impl SealLimit {
+    pub fn refuses_latest(self) -> bool {
+        self.0.0 != u64::MAX && !mutant!(SealedPartitionServesReads)
+    }
+
+    /// With `reads_dropped`, the reader is an erasure. Only the seal of a drop has the limit 0.
+    pub fn refuses(self, snapshot: Timestamp, reads_dropped: bool) -> bool {
+        self.refuses_latest() && snapshot >= self.0 && !(reads_dropped && self.0 == Timestamp::ZERO)
+    }
+
+    /// Whether a replica may serve a session or eventual read of single entities. It may still be loading, or the session may have seen
+    /// the log indexes of a later layout. A strong read then finds out.
+    pub fn allows_weak_read(self, applied: Index, highest_seen: Index) -> bool {
+        (!self.refuses_latest() || mutant!(LoadingReplicaServesReads))
+            && (highest_seen.0 < applied.0 + INDEX_GAP / 2 || mutant!(SessionIgnoresLaterLayout))
     }
 }

@@ -12,6 +12,7 @@
 //! | `between` | the relationships between known nodes |
 //! | `search` | full-text and vector indexes |
 //! | `names` | the labels, types and property keys in use |
+//! | `stored` | deleted entities too, for undo and erasure |
 //! | `cache` | the latest small reads |
 
 mod between;
@@ -26,4 +27,5 @@ mod requests;
 pub mod scan;
 pub mod search;
 mod sorted_scan;
+mod stored;
 mod unique;

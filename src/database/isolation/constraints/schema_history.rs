@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_placement::{Register, Registers};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -106,6 +107,32 @@ fn names_not_in<'a>(catalogue: &'a Catalogue, other: &Catalogue) -> BTreeSet<&'a
 fn retain(catalogue: &mut Catalogue, is_kept: impl Fn(&str) -> bool) {
     catalogue.rules.retain(|rule| is_kept(&rule.name));
     catalogue.search_indexes.retain(|index| is_kept(&index.name));
+}
+
+/// Has a new cluster create its constraints again, under a version above this one.
+pub fn renew_constraints(registers: &mut Registers, above: u64) -> Result<(), ClusterError> {
+    let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
+    catalogue.inherit(above);
+    registers.set(Register::Catalogue, catalogue.encode());
+    Ok(())
+}
+
+/// Gives registers the schema of a snapshot, and has its constraints checked again. Returns whether that schema is known.
+pub fn rewind_schema(registers: &mut Registers, to: Timestamp) -> Result<bool, ClusterError> {
+    let (saved, mut history) = (
+        Catalogue::decode(registers.get(Register::Catalogue))?,
+        SchemaHistory::decode(registers.get(Register::SchemaHistory))?,
+    );
+    let mut catalogue = saved.clone();
+    let is_known = history.rewind(&mut catalogue, to)?;
+    if catalogue != saved {
+        registers.set(Register::Catalogue, catalogue.encode());
+        registers.set(Register::SchemaHistory, history.encode());
+    }
+    if saved.constraints().chain(catalogue.constraints()).next().is_some() {
+        renew_constraints(registers, 0)?;
+    }
+    Ok(is_known)
 }
 
 #[cfg(test)]

@@ -149,6 +149,11 @@ impl fmt::Display for DatabaseRefusal {
     }
 }
 
+/// The name under which the directory lists a database.
+pub fn normalize_name(name: &str) -> String {
+    if mutant!(DatabaseNameKeepsCase) { name.into() } else { name.to_ascii_lowercase() }
+}
+
 /// Checks a lower-case name.
 ///
 /// # Errors

@@ -18,7 +18,7 @@ mod lineage;
 #[cfg(test)]
 mod tests;
 
-pub use command::{DatabaseCommand, DatabaseRefusal, DirectoryChange, NewLayout, check_name};
+pub use command::{DatabaseCommand, DatabaseRefusal, DirectoryChange, NewLayout, check_name, normalize_name};
 pub use control::ControlState;
 pub use directory::{
     Checkpoint, CopyJob, CopySource, DEFAULT_NAME, Database, DatabaseOptions, DatabaseStatus, Directory,

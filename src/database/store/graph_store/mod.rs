@@ -6,24 +6,24 @@
 //! lost too; [`GraphStore::persist`] says when the log may be compacted.
 
 mod batch;
-#[cfg(feature = "node")]
+#[cfg(feature = "tables")]
 mod key_length;
 mod memory;
-#[cfg(feature = "node")]
+#[cfg(feature = "tables")]
 mod tables;
 #[cfg(test)]
 mod tests;
 
 #[doc(hidden)]
 pub use self::batch::{Change, Known};
-#[cfg(feature = "node")]
+#[cfg(feature = "tables")]
 pub use self::tables::{TablesStore, TablesView};
 pub use self::{
     batch::{Batch, BatchIntoIter},
     memory::{MemoryStore, MemoryView},
 };
-#[cfg(feature = "node")]
-pub use crate::tables::TablesOptions;
+#[cfg(feature = "tables")]
+pub use crate::tables::{TablesOptions, TablesStep};
 
 use std::ops::ControlFlow;
 

@@ -9,7 +9,7 @@ use super::{
     Batch, Change, GraphStore, KeyRange, Known, Order, PersistProgress, ReadView, StoreError, StoreMetrics,
     Visitor, batch::INLINE_BYTES_MAX, key_length,
 };
-use crate::tables::{self, Row, ScanRange, Tables, TablesOptions, Value};
+use crate::tables::{self, Row, ScanRange, Tables, TablesOptions, TablesStep, Value};
 
 /// A graph store in a directory of its own. Clones share it.
 ///
@@ -40,8 +40,24 @@ impl TablesStore {
     ///
     /// # Errors
     /// If the directory cannot be used, is open elsewhere, or holds a damaged store.
+    #[cfg(feature = "node")]
     pub fn open(directory: &Path, options: &TablesOptions) -> Result<Self, StoreError> {
         Ok(Self(Tables::open(directory, options)?))
+    }
+
+    /// Opens the store without threads, for a simulator. Its background work happens in [`Self::step`], or when a caller waits for it.
+    ///
+    /// # Errors
+    /// If the directory cannot be used, is open elsewhere, or holds a damaged store.
+    #[doc(hidden)]
+    pub fn open_stepped(directory: &Path, options: &TablesOptions) -> Result<Self, StoreError> {
+        Ok(Self(Tables::open_stepped(directory, options)?))
+    }
+
+    /// Takes one step of a store without threads.
+    #[doc(hidden)]
+    pub fn step(&self, step: TablesStep) {
+        self.0.step(step);
     }
 
     /// Whether there is a store in a directory.

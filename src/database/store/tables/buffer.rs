@@ -179,8 +179,13 @@ impl Buffer {
             }
         }
         self.flushing_bytes = take(&mut self.changed_bytes);
-        let is_new =
-            |(key, group): &(&GroupKey, &Group)| !group.is_lost && self.named.get(key) != Some(&group.space);
+        let is_new = |(key, group): &(&GroupKey, &Group)| {
+            !group.is_lost
+                && self
+                    .named
+                    .get(key)
+                    .is_none_or(|space| *space != group.space && !mutant!(RecreatedGroupKeepsSpace))
+        };
         let named = self.groups.iter().filter(is_new).map(|(&key, group)| (key, group.space)).insert_all();
         let ended = self.named.keys().filter(|key| !self.groups.contains_key(key)).copied().insert_all();
         Some(Flush { rows, named, ended, next_space: self.next_space, committed: self.committed })
@@ -197,7 +202,7 @@ impl Buffer {
         self.named.extend(&flush.named);
         self.flushing_bytes = 0;
         self.full = false;
-        self.durable = flush.committed;
+        self.durable = if mutant!(FlushReportsLaterBatches) { self.committed } else { flush.committed };
         self.version = version;
     }
 }

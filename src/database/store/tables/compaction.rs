@@ -122,9 +122,9 @@ impl Scheduler {
         let steps = [
             shift(1),
             shift(3),
-            merge(0, levels[0].tables >= LEVEL_0_TABLES),
-            merge(2, levels[2].runs >= TIER_RUNS),
-            merge(4, levels[4].runs >= TIER_RUNS),
+            merge(0, levels[0].tables >= bound!(LEVEL_0_TABLES, 2)),
+            merge(2, levels[2].runs >= bound!(TIER_RUNS, 2)),
+            merge(4, levels[4].runs >= bound!(TIER_RUNS, 2)),
             merge(5, levels[5].tables > 0 && 2 * levels[5].bytes >= levels[usize::from(LAST)].bytes),
         ];
         steps.into_iter().flatten().find(|step| self.is_free(*step))

@@ -67,7 +67,7 @@ impl HashMemtable {
         let Self { places, records, sorted } = self;
         if sorted.get().is_some()
             || records.bytes > BYTES_MAX
-            || places.len().max(records.large.len()) >= ROWS_MAX
+            || places.len().max(records.large.len()) >= bound!(ROWS_MAX, 8)
             || records.wasted > WASTE_BYTES + records.bytes / 4
         {
             return None;

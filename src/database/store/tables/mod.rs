@@ -20,9 +20,12 @@ mod rebuild;
 mod rows;
 mod scrub;
 mod sections;
+mod signals;
+mod stepped;
 mod table_filter;
 mod throttle;
 mod tree;
+#[cfg(feature = "node")]
 mod workers;
 
 use std::{
@@ -42,11 +45,12 @@ use lsm_tree::UserKey;
 
 use kotoba_base::InsertAll as _;
 
+pub use self::stepped::TablesStep;
 use self::{
     buffer::{Buffer, Flush},
     generation::{Generation, Generations},
+    signals::Signals,
     tree::{LEVEL_0_RUNS_MAX, Tree},
-    workers::{Signals, Workers},
 };
 pub(crate) use self::{
     read::{ScanRange, TablesView},
@@ -248,7 +252,8 @@ pub(crate) struct Counters {
 pub(crate) struct Tables {
     store: Arc<Store>,
     // Declared after `store`, so that the threads exit before the files are closed.
-    _workers: Arc<Workers>,
+    #[cfg(feature = "node")]
+    _workers: Option<Arc<workers::Workers>>,
 }
 
 #[derive(Debug)]
@@ -268,6 +273,8 @@ struct Store {
     /// Held while the version is replaced, so that an older version never replaces a newer one.
     publishing: Mutex<()>,
     signals: Arc<Signals>,
+    /// Without threads: the flush that has begun, if any.
+    stepped: Option<Mutex<Option<Flush>>>,
     /// Counts the events that may unblock waiting threads.
     progress: Mutex<u64>,
     progressed: Condvar,
@@ -304,42 +311,12 @@ impl Tables {
     ///
     /// # Errors
     /// If the directory cannot be used, is open elsewhere, or holds damaged tables.
+    #[cfg(feature = "node")]
     pub(crate) fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
-        let failed = |error: io::Error| Error::of_io("open", &error);
-        let generations = Generations::lock(directory).map_err(failed)?;
-        let current = OpenTree::open(&Arc::new(generations.latest().map_err(failed)?), options)?;
-        generations.sync().map_err(failed)?;
-        let version = Arc::new(current.version());
-        let (mut spaces, mut next) = (BTreeMap::new(), Space::OWN.next());
-        let own = version.range(Space::OWN.0.to_be_bytes().to_vec(), Some(next.0.to_be_bytes().to_vec()));
-        for row in own {
-            let (key, value) = row?;
-            match own::parse(&key, &value)? {
-                own::Own::Next(space) => next = space,
-                own::Own::Group(group, space) => {
-                    spaces.insert(group, space);
-                }
-            }
-        }
-        current.tree.keep_only(spaces.values().copied().insert_all());
-        let store = Arc::new(Store {
-            current: RwLock::new(Arc::new(current)),
-            generations,
-            options: options.clone(),
-            buffer: RwLock::new(Buffer::new(spaces, next, version)),
-            writing: Mutex::default(),
-            merging: RwLock::default(),
-            scrub: Mutex::default(),
-            cannot_merge: AtomicBool::default(),
-            publishing: Mutex::default(),
-            signals: Arc::default(),
-            progress: Mutex::default(),
-            progressed: Condvar::new(),
-            counters: Counters::default(),
-        });
-        let workers = Workers::start(&store).map_err(failed)?;
+        let store = Arc::new(Store::open(directory, options)?);
+        let workers = workers::Workers::start(&store).map_err(|error| Error::of_io("open", &error))?;
         store.signals.order(|orders| orders.merge = true);
-        Ok(Self { store, _workers: Arc::new(workers) })
+        Ok(Self { store, _workers: Some(Arc::new(workers)) })
     }
 
     /// Applies the changes atomically to the write buffer. Stalls while the buffer is full.
@@ -475,7 +452,7 @@ impl Tables {
     pub(crate) fn wait_for_merges(&self) {
         let signals = &self.store.signals;
         let orders = lock(&signals.orders);
-        let merging = |orders: &mut workers::Orders| orders.merge || orders.merging > 0;
+        let merging = |orders: &mut signals::Orders| orders.merge || orders.merging > 0;
         let _unused = signals.ordered.wait_while(orders, merging).unwrap_or_else(PoisonError::into_inner);
     }
 
@@ -516,6 +493,42 @@ impl Tables {
 }
 
 impl Store {
+    fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
+        let failed = |error: io::Error| Error::of_io("open", &error);
+        let generations = Generations::lock(directory).map_err(failed)?;
+        let current = OpenTree::open(&Arc::new(generations.latest().map_err(failed)?), options)?;
+        generations.sync().map_err(failed)?;
+        let version = Arc::new(current.version());
+        let (mut spaces, mut next) = (BTreeMap::new(), Space::OWN.next());
+        let own = version.range(Space::OWN.0.to_be_bytes().to_vec(), Some(next.0.to_be_bytes().to_vec()));
+        for row in own {
+            let (key, value) = row?;
+            match own::parse(&key, &value)? {
+                own::Own::Next(space) => next = space,
+                own::Own::Group(group, space) => {
+                    spaces.insert(group, space);
+                }
+            }
+        }
+        current.tree.keep_only(spaces.values().copied().insert_all());
+        Ok(Self {
+            current: RwLock::new(Arc::new(current)),
+            generations,
+            options: options.clone(),
+            buffer: RwLock::new(Buffer::new(spaces, next, version)),
+            writing: Mutex::default(),
+            merging: RwLock::default(),
+            scrub: Mutex::default(),
+            cannot_merge: AtomicBool::default(),
+            publishing: Mutex::default(),
+            signals: Arc::default(),
+            progress: Mutex::default(),
+            progressed: Condvar::new(),
+            stepped: None,
+            counters: Counters::default(),
+        })
+    }
+
     fn read(&self) -> RwLockReadGuard<'_, Buffer> {
         self.buffer.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -542,6 +555,11 @@ impl Store {
     }
 
     fn wait_beyond(&self, observed: u64) {
+        if self.stepped.is_some() {
+            return [TablesStep::BeginFlush, TablesStep::FinishFlush, TablesStep::Merge]
+                .into_iter()
+                .for_each(|step| self.step(step));
+        }
         let progress = lock(&self.progress);
         let _unused = self.progressed.wait_while(progress, |progress| *progress == observed);
     }
@@ -552,7 +570,11 @@ impl Store {
             return;
         }
         let Some(flush) = self.write().begin_flush() else { return self.notify_progress() };
-        while let Err(error) = self.write_flush(&flush) {
+        self.finish_flush(&flush);
+    }
+
+    fn finish_flush(&self, flush: &Flush) {
+        while let Err(error) = self.write_flush(flush) {
             let is_transient = error.is_transient();
             {
                 let mut buffer = self.write();
@@ -596,11 +618,13 @@ impl Store {
         let own = own.iter().map(|(key, value)| (UserKey::new(key), value.as_deref()));
         let rows = flush.rows.iter().flat_map(|(space, (_, rows))| {
             let mut key = space.key(&[]);
-            rows.range(&[], None).map(move |row| {
-                key.truncate(size_of::<Space>());
-                key.extend_from_slice(row.key);
-                (UserKey::new(&key), row.value.map(Value::as_slice))
-            })
+            rows.range(&[], None).filter(|row| row.value.is_some() || !mutant!(FlushSkipsDeletions)).map(
+                move |row| {
+                    key.truncate(size_of::<Space>());
+                    key.extend_from_slice(row.key);
+                    (UserKey::new(&key), row.value.map(Value::as_slice))
+                },
+            )
         });
         // A compaction may start as soon as the rows are written, and must know that their spaces are live.
         let mut live_spaces: BTreeSet<Space> = self.read().named.values().copied().insert_all();

@@ -6,7 +6,7 @@ use core::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::vec::Vec;
 
 /// Sites are numbered below this.
-pub const SITES_MAX: u32 = 1 << 14;
+pub const SITES_MAX: u32 = 1 << 15;
 
 /// Each site's false side, then its true side.
 static REACHED: [AtomicBool; 2 * SITES_MAX as usize] = [const { AtomicBool::new(false) }; _];
@@ -24,9 +24,13 @@ pub fn activate(id: &str) -> bool {
     site < SITES_MAX
 }
 
-/// The sides that this process has reached: twice the site, plus one for the true side.
-pub fn reached() -> Vec<u32> {
-    (0..).zip(&REACHED).filter(|(_, is_reached)| is_reached.load(Relaxed)).map(|(side, _)| side).collect()
+/// The sides that this process has reached since the last call: twice the site, plus one for the true side.
+pub fn take_reached() -> Vec<u32> {
+    (0..)
+        .zip(&REACHED)
+        .filter(|(_, is_reached)| is_reached.swap(false, Relaxed))
+        .map(|(side, _)| side)
+        .collect()
 }
 
 /// Records a side, which another process may have reached.

@@ -1478,4 +1478,25 @@ mutants! {
     M487 ClientAcksOpenCommands Host Liveness
         "a client acknowledges its own open commands",
         "concurrent commands that arrive out of order";
+    M488 FlushSkipsDeletions Graph Safety
+        "the store's flush leaves out deleted keys",
+        "a row that is flushed, and then deleted";
+    M489 FlushReportsLaterBatches Graph Durability
+        "the store reports the batches that were committed during a flush as durable",
+        "a commit during a flush, and a crash";
+    M490 RecreatedGroupKeepsSpace Graph Durability
+        "the store does not record the new space of a group that was dropped and written again",
+        "a snapshot that replaces a flushed state, and a restart";
+    M491 WaitingJobRunsCopy Databases Liveness
+        "a job that waits for another database also runs that database's copy",
+        "a repartitioning that begins while a refused replacement reopens its target";
+    M492 OvertakenCopierCancels Databases Liveness
+        "a copier compares digests after its pause has ended, and cancels the copy",
+        "a slow coordinator, and another one that loads later versions";
+    M493 CollectedEntityNotReported Databases Safety
+        "an erasure of history does not report a branch that keeps an entity which its source has collected",
+        "a deletion after a branch, and a short retention";
+    M494 DanglingEdgesNotReported Databases Safety
+        "an erasure does not report a relative that has only the edges of a deleted node",
+        "a single write that deletes a node with an edge, and a short retention";
 }

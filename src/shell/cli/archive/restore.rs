@@ -8,8 +8,9 @@ use std::{
 };
 
 use clap::Args;
-use kotoba_archive::{Catalog, Fetched, Folder, Segment};
+use kotoba_archive::{Catalog, Folder, Segment};
 use kotoba_coordinator::past::point_in_time::{PointInTime, snapshot_of};
+use kotoba_node::backup::{self, Fetched};
 use kotoba_node::{
     backup::{Backup, MANIFEST, Unfinished},
     data_dir::identity,
@@ -158,7 +159,8 @@ async fn download(
         ));
         snapshot = None;
     }
-    let fetched = catalog.fetch(snapshot, partitions, dir, &counter("steps of reading and merging")).await?;
+    let fetched =
+        backup::fetch(&catalog, snapshot, partitions, dir, &counter("steps of reading and merging")).await?;
     let timestamp = fetched.manifest.timestamp().unwrap_or_default().0;
     let time = latest.anchors.time_of(timestamp).map(|micros| {
         humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + Duration::from_micros(micros)).to_string()

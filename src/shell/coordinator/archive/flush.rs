@@ -18,10 +18,9 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{ArchiveService, IDLE_AFTER, source::LayoutSource, status::JobProgress};
+use super::{ArchiveService, IDLE_AFTER, source::source_of, status::JobProgress};
 use crate::{
     Databases,
-    archive::erasures::ErasureRecorder,
     manager::{TransactionManager, unless_stopped},
     supervision::drain::stopping,
 };
@@ -79,7 +78,7 @@ impl Databases {
 
     /// Archives a database's erasures, so that no restore returns their data. Returns whether that has succeeded within `limit`.
     pub(crate) async fn archive_erasures(&self, home: &Arc<TransactionManager>, limit: Duration) -> bool {
-        let Some(service) = self.archive.get().filter(|_| ErasureRecorder::of(home).has_erasure_log()) else {
+        let Some(service) = self.archive.get().filter(|_| home.handle().has_erasure_log()) else {
             return true;
         };
         matches!(timeout(limit, Box::pin(service.flush(home))).await, Ok(Ok(())))
@@ -181,7 +180,7 @@ impl ArchiveService {
     async fn attempt_flush(&self, home: &Arc<TransactionManager>) -> Result<(), ClusterError> {
         let database = home.database();
         let archiver = Archiver::resume(self.folder(home), database.name.to_string()).await?;
-        let source = LayoutSource(home.serving().await);
+        let source = source_of(home).await?;
         let bytes = archiver.flush(&source, &|loss| self.report_loss(database, loss)).await?;
         self.written_bytes.fetch_add(bytes, Relaxed);
         Ok(())

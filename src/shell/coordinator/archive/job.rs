@@ -11,7 +11,7 @@ use kotoba_rpc::error::ClusterError;
 use kotoba_runtime::clock;
 use tokio::time::{Instant, sleep};
 
-use super::{ArchiveService, IDLE_AFTER, TICK, source::LayoutSource, status::Task};
+use super::{ArchiveService, IDLE_AFTER, TICK, source::source_of, status::Task};
 use crate::manager::{TransactionManager, unless_stopped};
 
 pub(super) fn is_archived_here(home: &Arc<TransactionManager>) -> bool {
@@ -68,8 +68,9 @@ impl Job {
             if database.id.is_default() || read < used + IDLE_AFTER || read.elapsed() >= IDLE_INTERVAL {
                 read = Instant::now();
                 service.begin(database, Task::Changes);
-                let (was_open, source) = (database.is_open(), LayoutSource(self.home.serving().await));
-                let written = Box::pin(archiver.archive_changes(&source)).await;
+                let was_open = database.is_open();
+                let written =
+                    Box::pin(async { archiver.archive_changes(&source_of(&self.home).await?).await }).await;
                 if !matches!(written, Ok(0)) {
                     used = Instant::now();
                 }
@@ -142,7 +143,7 @@ impl Job {
         let (service, database) = (&self.service, self.home.database());
         let (_guard, began) = (service.full_backup_turn.lock().await, Instant::now());
         service.update(database, |job| job.full_backup_hold = Some(self.home.router.known().stride_start()));
-        let written = archiver.take_full_backup(&LayoutSource(self.home.serving().await)).await;
+        let written = async { archiver.take_full_backup(&source_of(&self.home).await?).await }.await;
         service.update(database, |job| job.full_backup_hold = None);
         written.inspect(|bytes| {
             let name = &database.name;
@@ -156,8 +157,7 @@ impl Job {
     }
 
     async fn sweep(&self, sweeper: &mut Sweeper) -> Result<(), ClusterError> {
-        let (directory, source) =
-            (self.home.router.handle.shared.directory(), LayoutSource(self.home.serving().await));
+        let (directory, source) = (self.home.router.handle.shared.directory(), source_of(&self.home).await?);
         sweeper.sweep(&source, &|id| directory.is_purged(id), self.cutoff()).await
     }
 

@@ -3,12 +3,10 @@
 //! | module | role |
 //! |---|---|
 //! | `job` | the rounds and the upkeep of one database |
-//! | `erasures` | the log of erasures that the backups still need |
 //! | `flush` | the last round before a stop or a purge |
 //! | `source` | what an archiver reads of a database |
 //! | `status` | lags, errors and losses |
 
-pub(crate) mod erasures;
 mod flush;
 mod job;
 mod source;
@@ -134,6 +132,7 @@ impl ArchiveService {
     fn folder(&self, home: &TransactionManager) -> Folder {
         let cluster = home.router.handle.shared.meta().cluster_id.to_string();
         Folder::new(Arc::clone(&self.config.store), &cluster, home.database().id)
+            .with_offload(|work| Box::pin(kotoba_node::reads::remote::blocking(|| Ok(work()))))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -1,4 +1,4 @@
-//! Session and eventual reads, at the node's [safe timestamp](SafeTimestamp). `docs/internals/transactions.md` has the rules.
+//! Session and eventual reads, at the node's [safe timestamp](kotoba_txn::SafeTimestamp). `docs/internals/transactions.md` has the rules.
 //!
 //! | module | role |
 //! |---|---|
@@ -12,12 +12,16 @@ use std::{sync::Arc, time::Duration};
 
 use kotoba_consensus::raft::{GroupMap, Index};
 use kotoba_graph::mvcc::CLOSED;
-use kotoba_isolation::{Locality, ReadSnapshot, projection::ProjectionSnapshot};
+use kotoba_isolation::{
+    Locality, ReadSnapshot,
+    projection::ProjectionSnapshot,
+    weak_reads::{Choice, Demand, ProjectedRange, WeakReads},
+};
 use kotoba_node::routing::Router;
 use kotoba_placement::health::Sickness;
 use kotoba_rpc::types::{QueryOptions, ReadLevel};
 use kotoba_runtime::clock;
-use kotoba_txn::{SafeTimestamp, Timestamp};
+use kotoba_txn::Timestamp;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, timeout},
@@ -32,8 +36,6 @@ use crate::{
 const ROUND_WAIT: Duration = Duration::from_secs(2);
 /// How long after the last weak read the rounds go on.
 const DEMAND: Duration = Duration::from_secs(5);
-/// The age up to which a projection behind the safe timestamp is preferred to it.
-const PROJECTION_AGE_MAX: Duration = Duration::from_secs(1);
 /// The minimum interval at which readers refresh the safe timestamp from the local replicas.
 const REFRESH: Duration = Duration::from_millis(10);
 
@@ -52,22 +54,15 @@ pub(super) struct ClosingService {
 
 #[derive(Debug, Default)]
 struct State {
-    safe: SafeTimestamp<Instant>,
+    reads: WeakReads<Instant>,
     refreshed_at: Option<Instant>,
     /// Whether the node lacked a replica of some partition at that refresh.
     is_partial: bool,
     last_reader: Option<Instant>,
     /// The lowest maximum staleness since weak reads came into demand.
     tightest_bound: Option<Duration>,
-    /// The highest snapshot that a reader has had.
-    served: Timestamp,
-    /// The latest round that had begun when a reader was served.
-    served_in: u64,
-    /// The numbers of rounds begun and ended, and the last round that a reader waits for.
-    begun: u64,
-    ended: u64,
+    /// The last round that a reader waits for.
     awaited: u64,
-    has_failed: bool,
 }
 
 impl State {
@@ -83,14 +78,8 @@ pub(super) struct WeakSnapshot {
     pub(super) age: Option<Duration>,
 }
 
-/// The best snapshot that the node has.
-struct Candidate {
-    /// The safe timestamp, or the projection's.
-    timestamp: Timestamp,
-    is_closed: bool,
-    projection: Option<Arc<ProjectionSnapshot>>,
-    age: Option<Duration>,
-}
+/// The best snapshot that the node has, and the projection at it.
+type Candidate = (Choice, Option<Arc<ProjectionSnapshot>>);
 
 impl ClosingService {
     pub(super) fn new(
@@ -122,8 +111,8 @@ impl ClosingService {
 
     /// The snapshot for a session or eventual transaction, if the node has one that is good enough.
     pub(super) async fn weak_snapshot(&self, options: &QueryOptions) -> Option<WeakSnapshot> {
-        let Candidate { timestamp, is_closed, projection, age } = self.await_candidate(options).await?;
-        self.update(|state| (state.served, state.served_in) = (state.served.max(timestamp), state.begun));
+        let (Choice { timestamp, is_closed, age, .. }, projection) = self.await_candidate(options).await?;
+        self.update(|state| state.reads.on_served(timestamp));
         self.router.handle.shared.metrics.weak_reads.inc();
         let snapshot = if is_closed {
             ReadSnapshot::admitted(timestamp, self.closed_everywhere(), Locality::Closed)
@@ -173,12 +162,12 @@ impl ClosingService {
     async fn await_round(&self, options: &QueryOptions, awaits_end: bool) -> Option<Candidate> {
         let mut progress = self.state.subscribe();
         let round = self.update(|state| {
-            state.awaited = state.begun + 1;
+            state.awaited = state.reads.begun + 1;
             state.awaited
         });
         self.wanted.notify_one();
         let waiting = async {
-            while progress.changed().await.is_ok() && progress.borrow().ended < round {
+            while progress.changed().await.is_ok() && progress.borrow().reads.ended < round {
                 if let Some(candidate) = self.candidate(options).filter(|_| !awaits_end) {
                     return Some(candidate);
                 }
@@ -190,38 +179,17 @@ impl ClosingService {
 
     fn candidate(&self, options: &QueryOptions) -> Option<Candidate> {
         let (projection, is_isolated) = (self.projection.latest(), self.is_isolated());
-        let state = self.state.borrow();
-        let (safe, is_cut_off) = (state.safe.get(), is_isolated || state.has_failed);
-        let of = |projection: Option<Arc<ProjectionSnapshot>>| {
-            let (from, through) =
-                projection.as_ref().map_or((safe, safe), |snapshot| (snapshot.from, snapshot.through));
-            let age = state.safe.complete_at(through).map(|at| clock::now().saturating_duration_since(at));
-            let is_covered = options.level != ReadLevel::Session
-                || Timestamp(options.after.0) <= state.safe.coverage(through);
-            let is_recent = options.max_staleness.is_none_or(|bound| age.is_some_and(|age| age <= bound));
-            let (is_closed, timestamp) =
-                if from <= safe { (true, through.min(safe)) } else { (false, through) };
-            (timestamp > Timestamp::ZERO && is_covered && is_recent).then_some(Candidate {
-                timestamp,
-                is_closed,
-                projection,
-                age,
-            })
-        };
-        // No snapshot has an age before a round covers it, and the round's entries may be applied before it reaches the projection.
-        let was_served_in_round = state.begun > state.ended && state.served_in == state.begun;
-        let is_usable = |candidate: &Candidate| match &candidate.projection {
-            // A round is advancing this projection, and waiting for it would mean waiting for the leaders.
-            Some(snapshot) if snapshot.through < safe => {
-                !is_cut_off
-                    && snapshot.through >= state.served
-                    && candidate.age.map_or(was_served_in_round, |age| age < PROJECTION_AGE_MAX)
-            }
-            // If the projection is ahead of the safe timestamp, only the leaders can serve the data that it lacks.
-            Some(snapshot) => candidate.is_closed || !is_cut_off || snapshot.projection.is_complete(),
-            None => true,
-        };
-        of(projection).filter(is_usable).or_else(|| of(None))
+        let bookmark = Timestamp(if options.level == ReadLevel::Session { options.after.0 } else { 0 });
+        let range = projection.as_ref().map(|it| ProjectedRange {
+            from: it.from,
+            through: it.through,
+            is_complete: it.projection.is_complete(),
+        });
+        let (demand, age) = (Demand { bookmark, max_staleness: options.max_staleness }, |at| {
+            clock::now().saturating_duration_since(at)
+        });
+        let choice = self.state.borrow().reads.choose(demand, range, is_isolated, age)?;
+        Some((choice, projection.filter(|_| choice.uses_projection)))
     }
 
     /// Raises the safe timestamp from the local replicas' closed timestamps.
@@ -235,13 +203,13 @@ impl ClosingService {
                 self.router.partitions().map(|partition| self.closed_here(partition)).collect();
             self.update(|state| {
                 state.is_partial = closed.contains(&None);
-                state.safe.on_closed(closed);
+                state.reads.safe.on_closed(closed);
             });
         }
     }
 
     pub(super) fn safe_timestamp(&self) -> Timestamp {
-        self.state.borrow().safe.get()
+        self.state.borrow().reads.safe.get()
     }
 
     /// The admission indexes of a reader at or below the safe timestamp.

@@ -67,6 +67,6 @@ impl ClosingService {
             }
         });
         let closed = join_all(asking).await;
-        self.state.send_modify(|state| state.safe.on_closed(closed.into_iter().flatten()));
+        self.state.send_modify(|state| state.reads.safe.on_closed(closed.into_iter().flatten()));
     }
 }

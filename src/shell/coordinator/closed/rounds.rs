@@ -2,18 +2,22 @@
 //! node which loses the majority has a recent snapshot.
 
 use std::{
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use futures_util::future::{join, join_all};
 use kotoba_consensus::raft::ReadMode;
 use kotoba_graph::transaction::Entry;
+use kotoba_isolation::weak_reads::{self, ClosingRound};
 use kotoba_node::handle::{ReadUntil, database::DatabaseState};
 use kotoba_placement::health::TICK;
 use kotoba_rpc::error::ClusterError;
 use kotoba_runtime::{clock, left};
-use kotoba_txn::Timestamp;
+use kotoba_txn::{SafeTimestamp, Timestamp};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -103,62 +107,86 @@ impl Rounds {
         let is_quiet = |(began, versions): (Instant, u64)| {
             began.elapsed() < pause && versions == closing.router.reads.versions_written()
         };
-        state.awaited <= state.begun && self.quiet.is_some_and(is_quiet)
+        state.awaited <= state.reads.begun && self.quiet.is_some_and(is_quiet)
     }
 
     async fn run_one(&mut self, closing: &ClosingService, is_in_demand: bool) {
-        closing.update(|state| state.begun += 1);
+        closing.update(|state| state.reads.begun += 1);
         let closed = timeout(ROUND_MAX, self.close(closing, is_in_demand)).await;
         let has_failed = !matches!(closed, Ok(Ok(())));
         self.failures = if has_failed { self.failures.saturating_add(1) } else { 0 };
         if is_in_demand && (has_failed || closing.safe_timestamp() < self.advanced) {
             closing.poll_closed().await;
         }
-        closing.state.send_modify(|state| (state.ended, state.has_failed) = (state.begun, has_failed));
+        closing.state.send_modify(|state| {
+            (state.reads.ended, state.reads.has_failed) = (state.reads.begun, has_failed);
+        });
     }
 
     async fn close(&mut self, closing: &ClosingService, is_in_demand: bool) -> Result<(), ClusterError> {
-        let (until, began) = (Instant::now() + ROUND_MAX, clock::now());
+        let round = Round {
+            closing,
+            is_in_demand,
+            until: Instant::now() + ROUND_MAX,
+            has_followed: AtomicBool::default(),
+        };
         let quiet = (Instant::now(), closing.router.reads.versions_written());
         self.quiet = None;
-        let timestamp = closing.timestamps.allocate_timestamp(until).await?;
-        closing.update(|state| state.safe.on_round(timestamp, began));
-        if is_in_demand && self.is_unchanged(closing, timestamp).await {
+        let Some(timestamp) = weak_reads::close(&round, self.advanced).await? else {
             self.quiet = Some(quiet);
             return Ok(());
-        }
-        closing.router.handle.shared.metrics.closing_rounds.inc();
-        let advance = Entry::Advance(timestamp);
-        let advancing = join_all(
-            closing
-                .router
-                .partitions()
-                .map(|partition| closing.proposer.propose_once(partition, &advance, until)),
-        );
-        let following = async {
-            let has_followed = is_in_demand && closing.projection.follow(timestamp).await;
-            closing.state.send_modify(|_| ());
-            has_followed
         };
-        let (outcomes, has_followed) = join(advancing, following).await;
-        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?;
         self.advanced = timestamp;
-        if !has_followed && closing.update(|state| state.awaited >= state.begun) {
+        if !round.has_followed.load(Relaxed) && closing.update(|state| state.awaited >= state.reads.begun) {
             // The reader takes a timestamp of its own if this is not enough.
-            let _ = timeout(left(until) / 2, closing.await_closed(timestamp)).await;
+            let _ = timeout(left(round.until) / 2, closing.await_closed(timestamp)).await;
         }
         Ok(())
     }
+}
 
-    /// Whether nothing was written since all partitions were last closed. Then that snapshot is still the latest.
-    async fn is_unchanged(&self, closing: &ClosingService, timestamp: Timestamp) -> bool {
-        let (since, reads) = (self.advanced.max(closing.safe_timestamp()), &closing.router.reads);
-        let mut held = closing.router.partitions().filter(|partition| closing.router.holds(*partition));
-        if since == Timestamp::ZERO || held.any(|partition| reads.newest_version(partition) >= Some(since)) {
-            return false;
+struct Round<'a> {
+    closing: &'a ClosingService,
+    is_in_demand: bool,
+    until: Instant,
+    /// The projection has advanced to the round's timestamp.
+    has_followed: AtomicBool,
+}
+
+impl ClosingRound for Round<'_> {
+    type Reading = Instant;
+
+    fn now(&self) -> Instant {
+        clock::now()
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut SafeTimestamp<Instant>) -> T) -> T {
+        self.closing.update(|state| change(&mut state.reads.safe))
+    }
+
+    async fn timestamp(&self) -> Result<Timestamp, ClusterError> {
+        self.closing.timestamps.allocate_timestamp(self.until).await
+    }
+
+    async fn count_changed(&self, since: Timestamp, timestamp: Timestamp) -> Option<usize> {
+        let router = &self.closing.router;
+        let mut held = router.partitions().filter(|partition| router.holds(*partition));
+        if !self.is_in_demand || held.any(|partition| router.reads.newest_version(partition) >= Some(since)) {
+            return None;
         }
-        let changed = closing.reads.admit_round(timestamp, since, None).await.changed.len();
-        closing.update(|state| state.safe.on_admitted(since, timestamp, changed))
+        Some(self.closing.reads.admit_round(timestamp, since, None).await.changed.len())
+    }
+
+    async fn advance(&self, timestamp: Timestamp) -> Result<(), ClusterError> {
+        let (closing, advance) = (self.closing, Entry::Advance(timestamp));
+        closing.router.handle.shared.metrics.closing_rounds.inc();
+        let propose = |partition| closing.proposer.propose_once(partition, &advance, self.until);
+        let following = async {
+            self.has_followed.store(self.is_in_demand && closing.projection.follow(timestamp).await, Relaxed);
+            closing.state.send_modify(|_| ());
+        };
+        let (outcomes, ()) = join(join_all(closing.router.partitions().map(propose)), following).await;
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A step of a large commit may take this many times `request_timeout`: giving up costs much, and after a change of leader the
 /// successor may have many chunks to apply.
-const LARGE_STEP_FACTOR: u32 = 6;
+pub(crate) const LARGE_STEP_FACTOR: u32 = 6;
 
 /// Proposes the entries of all transactions that this node coordinates, in one session.
 #[derive(Debug)]

@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use kotoba_base::limits::DATABASE_PARTITIONS_MAX;
 use kotoba_isolation::errors::failure;
+use kotoba_jobs::{Node as _, Origin};
 use kotoba_node::users::Login;
 use kotoba_placement::{
     MemberRole, MetaState,
     database::{
-        CopySource, DEFAULT_NAME, DatabaseCommand as Step, DatabaseId, DatabaseOptions, DatabaseRefusal,
-        Directory, SYSTEM_NAME,
+        DEFAULT_NAME, DatabaseCommand as Step, DatabaseId, DatabaseOptions, DatabaseRefusal, Directory,
+        SYSTEM_NAME,
     },
 };
 use kotoba_query::{
@@ -21,16 +22,15 @@ use kotoba_rpc::{
     net::database::DatabaseRef,
     types::Role,
 };
-use kotoba_runtime::clock;
 use tokio::time::{sleep, timeout};
 
 use super::Databases;
-use crate::{backoff::PAUSE, databases::Partitions, manager::TransactionManager};
+use crate::{backoff::PAUSE, manager::TransactionManager};
 
 pub(crate) const ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
 /// How long a command without `WAIT` waits for its database.
 pub(crate) const DEFAULT_WAIT: Duration = Duration::from_secs(30);
-/// A century. Longer times in commands and settings are capped to this.
+/// A century. Longer times in commands are capped to this.
 const SECONDS_MAX: u64 = 100 * 365 * 86_400;
 
 impl Databases {
@@ -139,11 +139,11 @@ impl Databases {
         };
         let origin = async || match &source {
             Some((source, _)) => {
-                Partitions::of(&source.current()).branch_source(past).await.map(Some).map_err(failure)
+                source.current().handle().branch_origin(past).await.map(Some).map_err(failure)
             }
             None => Ok(None),
         };
-        let has_switched = |origin: Option<(CopySource, u64)>| {
+        let has_switched = |origin: Option<Origin>| {
             source.as_ref().map(|(source, _)| source.current().layout().id)
                 != origin.and_then(|(origin, _)| origin.layout())
         };
@@ -183,12 +183,10 @@ impl Databases {
                 (Some(_), IfExists::Fail) => return Err(refusal("create", name, DatabaseRefusal::NameTaken)),
                 (None, _) => {
                     let origin = origin().await?;
-                    let creation = |meta: &MetaState, _: &Directory| Step::Create {
-                        name: name.to_owned(),
-                        layout: self.place(meta, partitions, origin),
-                        options: configured(DatabaseOptions::default(), options),
-                    };
-                    match (self.change(&creation).await.map_err(failure)?, self.holder_of(name)) {
+                    let options = configured(DatabaseOptions::default(), options);
+                    let created =
+                        self.jobs().create(name, partitions, origin, options).await.map_err(failure)?;
+                    match (created, self.holder_of(name)) {
                         (Ok(()), Some(id)) if origin.is_some() => return self.wait_for_copy(id, wait).await,
                         (Ok(()), Some(id)) => return self.wait_for(id, wait).await,
                         (Ok(()), None) => return Ok(()),
@@ -227,11 +225,8 @@ impl Databases {
             (Some(count), target)
                 if target.and_then(|target| directory.partitions(target)) != Some(count) =>
             {
-                let source = (
-                    CopySource::Own(database.layout),
-                    Partitions::of(&manager).last_index().await.map_err(failure)?,
-                );
-                self.change(&|meta, _| Step::Repartition(id, self.place(meta, count, Some(source))))
+                self.jobs()
+                    .repartition(&*manager.handle(), count)
                     .await
                     .map_err(failure)?
                     .map_err(refused)?;
@@ -278,21 +273,15 @@ impl Databases {
         &self,
         work: &str,
         wait: Wait,
-        has_ended: impl Fn(&Directory) -> bool,
+        has_ended: impl Fn(&Directory) -> bool + Sync,
     ) -> Result<(), Failure> {
-        let mut changes = self.default.router.handle.shared.directory.subscribe();
         let seconds = if let Wait::Seconds(seconds) = wait { seconds.min(SECONDS_MAX) } else { SECONDS_MAX };
-        let ended = timeout(Duration::from_secs(seconds), changes.wait_for(|directory| has_ended(directory)));
-        ended.await.map(drop).map_err(|_| {
-            let what = format!("{work} goes on after {seconds} seconds: see SHOW DATABASES");
-            failure(ClusterError::new(ErrorCode::UnknownOutcome, what))
-        })
-    }
-
-    /// The expiry time of a database that is dropped now, for `SHOW DROPPED DATABASES`. Only a destroyed database has 0.
-    pub(crate) fn kept_until(&self) -> u64 {
-        let kept = self.default.settings().keep_dropped().as_secs().min(SECONDS_MAX);
-        (clock::time_of_day().as_secs() + kept).max(1)
+        self.jobs().wait_until(Duration::from_secs(seconds), &has_ended).await.then_some(()).ok_or_else(
+            || {
+                let what = format!("{work} goes on after {seconds} seconds: see SHOW DATABASES");
+                failure(ClusterError::new(ErrorCode::UnknownOutcome, what))
+            },
+        )
     }
 
     async fn drop_database(
@@ -304,9 +293,7 @@ impl Databases {
         if id.is_default() {
             return Err(unsupported("The databases neo4j and system cannot be dropped or replaced."));
         }
-        let kept_until = if destroys { 0 } else { self.kept_until() };
-        // A refusal means that another client has dropped it.
-        _ = self.change(&|_, _| Step::Drop { id, kept_until }).await.map_err(failure)?;
+        self.jobs().drop_database(id, destroys).await.map_err(failure)?;
         self.wait_for(id, wait).await
     }
 
@@ -353,7 +340,7 @@ impl Databases {
             Wait::Seconds(seconds) => Duration::from_secs(seconds.min(SECONDS_MAX)),
         };
         let finishing = async {
-            while self.finish(id, false).await.is_err() {
+            while self.jobs().finish(id).await.is_err() {
                 sleep(10 * PAUSE).await;
             }
         };

@@ -6,8 +6,8 @@ use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
 use kotoba_graph::copy::{Entries, Record};
 use kotoba_placement::{
-    MetaState, PartitionId,
-    database::{ControlState, CopySource, DatabaseCommand, DatabaseId, DatabaseOptions, Directory, LayoutId},
+    PartitionId,
+    database::{ControlState, CopySource, DatabaseCommand, DatabaseId, DatabaseOptions, LayoutId},
 };
 use kotoba_query::databases::Wait;
 use kotoba_rpc::{
@@ -16,7 +16,7 @@ use kotoba_rpc::{
 };
 
 use super::Databases;
-use crate::{databases::Partitions, statement::autocommit::to_cluster_error};
+use crate::statement::autocommit::to_cluster_error;
 
 impl Databases {
     /// Returns the layout that waits for the backup.
@@ -32,11 +32,9 @@ impl Databases {
             let (name, source) = (name.to_ascii_lowercase(), CopySource::Backup { fingerprint });
             let checked = super::commands::partition_count("create", &name, partitions.into());
             checked.map_err(|failure| to_cluster_error(failure.into()))?;
-            let create = |meta: &MetaState, _: &Directory| {
-                let layout = self.place(meta, partitions, Some((source, last_index)));
-                DatabaseCommand::Create { name: name.clone(), layout, options: DatabaseOptions::default() }
-            };
-            let (created, directory) = (self.change(&create).await?, self.directory());
+            let origin = Some((source, last_index));
+            let created = self.jobs().create(&name, partitions, origin, DatabaseOptions::default()).await?;
+            let directory = self.directory();
             let copy = directory.named(&name).and_then(|id| directory.get(id)?.copy.as_ref());
             match (
                 copy.filter(|copy| {
@@ -66,7 +64,7 @@ impl Databases {
                 postcard::from_bytes(records).map_err(|_| errors::malformed("the records cannot be read"))?;
             let mut entries = Entries::new(1, target.layout().partitions);
             records.into_iter().for_each(|record| entries.add(PartitionId(0), record));
-            Partitions::of(&target).load_entries(&entries.encode()).await
+            target.handle().load(&entries.encode()).await
         })
     }
 
@@ -77,11 +75,13 @@ impl Databases {
     ) -> BoxFuture<'a, Result<(), ClusterError>> {
         Box::pin(async move {
             if self.is_loading(layout).await? {
-                self.open_copy(
-                    layout,
-                    ControlState::decode(control).map_err(|error| errors::malformed(error.to_string()))?,
-                )
-                .await?;
+                self.jobs()
+                    .open_copy(
+                        layout,
+                        ControlState::decode(control)
+                            .map_err(|error| errors::malformed(error.to_string()))?,
+                    )
+                    .await?;
             }
             let id = self.directory().owner(layout);
             self.wait_for(id, Wait::Default).await.map_err(|failure| to_cluster_error(failure.into()))?;
@@ -96,13 +96,13 @@ impl Databases {
         options: DatabaseOptions,
     ) -> Result<DatabaseId, ClusterError> {
         let id = self.directory().owner(layout);
-        self.propose(DatabaseCommand::Configure(id, options)).await?.then_some(id).ok_or_else(ended)
+        self.jobs().propose(DatabaseCommand::Configure(id, options)).await?.then_some(id).ok_or_else(ended)
     }
 
     /// Gives a loaded database the parent that it had.
     pub async fn adopt_branch(&self, id: DatabaseId, parent: DatabaseId) -> Result<(), ClusterError> {
         if self.default.router.handle.shared.level() >= FeatureLevel::LINEAGE {
-            self.propose(DatabaseCommand::Adopt { id, parent }).await?;
+            self.jobs().propose(DatabaseCommand::Adopt { id, parent }).await?;
         }
         Ok(())
     }

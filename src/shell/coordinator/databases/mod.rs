@@ -5,19 +5,18 @@
 //! | `commands` | `CREATE DATABASE` and its like |
 //! | `transaction` | keeps those and the commands about users for the commit |
 //! | `listing` | `SHOW DATABASES` |
-//! | `copy` | drives branches and repartitioning |
-//! | `replacement` | drives `CREATE OR REPLACE DATABASE` |
+//! | `replacement` | `CREATE OR REPLACE DATABASE` |
+//! | `node`, `layout` | what the [jobs](kotoba_jobs) of databases run on |
 //! | `load` | takes a backup from a client |
-//! | `pages` | the reads and log entries of copies |
+//! | `pages` | the reads of copies |
 //! | `quota` | measures databases |
-//! | `jobs` | changes the directory, and seals partitions |
 //! | `supervisor` | follows the directory, resumes jobs, and hibernates unused databases |
 
 mod commands;
-mod copy;
-mod jobs;
+mod layout;
 mod listing;
 mod load;
+mod node;
 mod pages;
 mod quota;
 mod replacement;
@@ -31,12 +30,13 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use kotoba_jobs::{Jobs, Schedule};
 use kotoba_node::users::Login;
-use kotoba_placement::database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId, SYSTEM_NAME};
+use kotoba_placement::database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId};
 use kotoba_rpc::{error::ClusterError, net::database::DatabaseRef, types::Role};
 use kotoba_runtime::MutexExt as _;
 use kotoba_search::IndexDirectory;
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::Instant};
 
 pub(crate) use self::pages::Partitions;
 use crate::{
@@ -57,7 +57,9 @@ pub struct Databases {
     /// Held during a change of the directory, because concurrent ones would only make each other retry.
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// The jobs that this node has seen as the meta group's leader, with their tasks.
-    pub(crate) jobs: Mutex<BTreeMap<DatabaseId, Option<JoinHandle<()>>>>,
+    pub(crate) schedule: Mutex<Schedule<JoinHandle<()>>>,
+    /// The origin of the jobs' monotonic clock.
+    pub(crate) started: Instant,
     pub(crate) archive: OnceLock<Arc<ArchiveService>>,
     pub statistics: StatementStatistics,
     pub warm_up: WarmUp,
@@ -113,33 +115,19 @@ impl Databases {
         login: &'a Login,
     ) -> BoxFuture<'a, Result<Arc<TransactionManager>, ClusterError>> {
         Box::pin(async move {
-            if let Some(manager) = self.find(named, login) {
-                return Ok(manager);
-            }
-            // The database or the role may be new.
-            if !mutant!(UnknownNameSkipsCatchUp)
-                && let Err(error) = Box::pin(self.catch_up()).await
-            {
-                return Err(error);
-            }
-            if let DatabaseRef::Name(name) = named {
-                Box::pin(self.await_successor(name)).await?;
-            }
-            self.find(named, login).ok_or_else(|| named.not_found())
+            let has_role = |id| self.resources.users.allows_in(id, login, Some(Role::Reader));
+            let id = match named {
+                DatabaseRef::Name(name) => self.jobs().open_named(name, &has_role).await?,
+                DatabaseRef::Id(id) => self.jobs().open(*id, &has_role).await?,
+            };
+            let home = id.and_then(|id| self.get(id.home())).ok_or_else(|| named.not_found())?;
+            home.database().touch();
+            Ok(home.current())
         })
     }
 
-    fn find(self: &Arc<Self>, named: &DatabaseRef, login: &Login) -> Option<Arc<TransactionManager>> {
-        let id = match named {
-            DatabaseRef::Name(name) if name == SYSTEM_NAME => DatabaseId::DEFAULT,
-            DatabaseRef::Name(name) => self.directory().named(name)?,
-            DatabaseRef::Id(id) => *id,
-        };
-        let manager = self
-            .get(id.home())
-            .filter(|manager| manager.database().is_open() && self.is_visible(id, login))?;
-        manager.database().touch();
-        Some(manager.current())
+    pub(crate) fn jobs(&self) -> Jobs<'_> {
+        Jobs::on(self)
     }
 
     /// The databases that a user can read.
@@ -158,9 +146,7 @@ impl Databases {
     }
 
     fn is_visible(&self, id: DatabaseId, login: &Login) -> bool {
-        id.is_default()
-            || mutant!(ForeignDatabasesVisible)
-            || self.resources.users.allows_in(id, login, Some(Role::Reader))
+        kotoba_jobs::is_visible(id, &|id| self.resources.users.allows_in(id, login, Some(Role::Reader)))
     }
 
     pub(crate) fn directory(&self) -> Arc<Directory> {

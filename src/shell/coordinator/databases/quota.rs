@@ -49,7 +49,7 @@ pub(crate) async fn run(databases: &Weak<Databases>) -> Option<()> {
                 if (bytes > quota) == database.is_over_quota || database.is_over_quota && indexes.is_none() {
                     Ok(false)
                 } else {
-                    databases.propose(DatabaseCommand::Measured(id, bytes)).await
+                    databases.jobs().propose(DatabaseCommand::Measured(id, bytes)).await
                 }
             };
             if let Err(error) = unless_stopped(&manager, checking).await? {

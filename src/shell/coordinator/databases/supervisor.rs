@@ -7,7 +7,8 @@ use std::{
 
 use futures_util::future::join3;
 use kotoba_consensus::raft::GroupId;
-use kotoba_placement::database::{DatabaseId, DatabaseStatus, Directory};
+use kotoba_jobs::Node as _;
+use kotoba_placement::database::Directory;
 use kotoba_runtime::MutexExt as _;
 use tokio::{
     sync::watch,
@@ -88,39 +89,13 @@ impl Databases {
         Some(Duration::from_micros(first.saturating_sub(uptime)))
     }
 
-    /// The meta group's leader resumes a copy or a replacement at once, and any other job once it has seen it at two consecutive ticks.
     fn resume_jobs(self: &Arc<Self>, is_tick: bool) {
-        let (directory, now) = (self.directory(), self.now());
-        let mut jobs = self.jobs.locked();
-        jobs.retain(|id, task| {
-            task.as_ref().is_some_and(|task| !task.is_finished()) || directory.next_step(*id, now).is_some()
+        self.schedule.locked().resume(&**self, is_tick, JoinHandle::is_finished, |id| {
+            let databases = Arc::clone(self);
+            kotoba_runtime::spawn(async move {
+                _ = unless_stopped(&databases.default, databases.jobs().resume(id)).await;
+            })
         });
-        if !self.default.router.routing.leads(GroupId::META) || mutant!(DatabaseJobNotResumed) {
-            return;
-        }
-        for (id, database) in directory.all().filter(|(id, _)| directory.next_step(*id, now).is_some()) {
-            // The successor's job resumes a target that it has frozen.
-            if database.status == DatabaseStatus::Switching
-                && database.copy.is_none()
-                && directory.successor(id).is_some()
-            {
-                continue;
-            }
-            let is_due = database.copy.is_some()
-                || database.lineage.replacement.is_some()
-                || is_tick && (jobs.contains_key(&id) || !database.retired.is_empty());
-            if !is_due {
-                jobs.extend(is_tick.then_some((id, None)));
-            } else if jobs.entry(id).or_default().as_ref().is_none_or(JoinHandle::is_finished) {
-                jobs.insert(id, Some(kotoba_runtime::spawn(Arc::clone(self).run_job(id))));
-            }
-        }
-    }
-
-    async fn run_job(self: Arc<Self>, id: DatabaseId) {
-        if let Some(Err(error)) = unless_stopped(&self.default, self.finish(id, true)).await {
-            tracing::warn!("the job of database {id} will be resumed: {}", error.what());
-        }
     }
 
     fn hibernate(&self, collects: bool) {

@@ -289,7 +289,7 @@ impl Databases {
             }
             (Action::Drop, Some(id)) => {
                 self.wait_for(id, Wait::Default).await.is_ok()
-                    && matches!(self.propose(Step::Undrop(id)).await, Ok(true))
+                    && matches!(self.jobs().propose(Step::Undrop(id)).await, Ok(true))
                     && self.wait_for(id, Wait::Default).await.is_ok()
             }
             (Action::Drop, None) => true,

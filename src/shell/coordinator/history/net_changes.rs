@@ -208,7 +208,7 @@ impl Transaction {
                     .into_iter()
                     .map(|(partition, nodes)| PartitionRead::new(partition, ReadOp::Out(ends(nodes)))),
             );
-            let found = self.read_to_end(reads).await?;
+            let found = self.core.read_to_end(reads).await?;
             edges.extend(
                 self.core.with_live_targets(vec![ReadResponse { found, ..ReadResponse::default() }]).await?,
             );

@@ -9,6 +9,7 @@ use kotoba_graph::{
     mvcc::{HistoryQuery, Identity, ReadOp},
 };
 use kotoba_isolation::reader::PartitionRead;
+use kotoba_jobs::erasure::{Request, Target};
 use kotoba_placement::{PartitionId, TimeAnchors};
 use kotoba_query::{self as query, GraphProcedure, Map, Page, Value, excerpt, show};
 use kotoba_rpc::error::ClusterError;
@@ -19,7 +20,6 @@ use crate::{
     effects::DeferredChange,
     history::{
         History,
-        erasure::{Request, Target},
         feed::{authorship, change_row, contents, element_id, operation, text},
         net_changes::Selection,
         refusal,

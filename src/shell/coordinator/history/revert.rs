@@ -213,7 +213,7 @@ impl<'t> Revert<'t> {
                 block: Vec::new(),
                 id: None,
             });
-            let incarnations = self.reader.incarnations(named.collect()).await?;
+            let incarnations = self.reader.core.incarnations(named.collect()).await?;
             for ((id, change, (ends, source_generation)), members) in edges.iter().zip(incarnations) {
                 let members: BTreeSet<_> = members.iter().map(|edge| edge.identity).chain([*id]).insert_all();
                 let first = *members.first().expect("the edge itself is one");
@@ -274,9 +274,9 @@ impl<'t> Revert<'t> {
             .iter()
             .for_each(|node| self.now.core.write_set_mut().keep_base(node));
         let named = Vec::from_iter(lost.iter().map(|(ends, (id, ..))| (ends.source, *id)));
-        let tombstones = by_identity(self.now.read_edges(&named, ReadOp::Edges).await?);
+        let tombstones = by_identity(self.now.core.read_edges(&named, ReadOp::Edges).await?);
         let allocated = by_identity(
-            self.reader.read_edges(&named, |ids| ReadOp::NumericIds(IdQuery::OfEdges(ids))).await?,
+            self.reader.core.read_edges(&named, |ids| ReadOp::NumericIds(IdQuery::OfEdges(ids))).await?,
         );
         let replacements = self.replacements(named.iter().map(|(source, _)| *source).insert_all()).await?;
         for (ends, (id, block, source_generation)) in lost {

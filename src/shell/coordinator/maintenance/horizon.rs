@@ -7,41 +7,21 @@ use std::{
 };
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_graph::history::{HistoryEntry, Retention};
+use kotoba_graph::history::Retention;
+use kotoba_jobs::{Jobs, retention::decode};
 use kotoba_placement::{PartitionId, Register};
-use kotoba_rpc::error::ClusterError;
-use kotoba_txn::{Outcome, Timestamp};
+use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    databases::Partitions,
-    history::History,
     manager::{TransactionManager, unless_stopped},
-    past::retention::{ADVANCES_PER_PERIOD, decode},
+    past::retention::ADVANCES_PER_PERIOD,
 };
 
 /// How often a node looks for work, and the longest pause between two rises of the horizon.
 const TICK: Duration = Duration::from_secs(1);
 
 const ADVANCE_INTERVAL_MAX: Duration = Duration::from_mins(1);
-
-impl History<'_> {
-    /// Collects a partition up to the horizon, with one entry in flight. Returns whether nothing is left.
-    async fn collect(self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
-        if !Partitions::of(self.manager).release_pins(partition).await? {
-            return Ok(false);
-        }
-        let reads = Arc::clone(&self.manager.router.reads);
-        if !self.manager.step(true, move || reads.is_collectable(partition, horizon)).await?? {
-            return Ok(true);
-        }
-        while self.propose_history(partition, &HistoryEntry::Collect(horizon)).await? == Outcome::Unfinished
-            && self.manager.router.routing.leads(partition.group())
-        {}
-        // A lock may have held it back.
-        Ok(false)
-    }
-}
 
 /// Raises the horizon while this node leads the meta group.
 pub(crate) async fn advance(weak: Weak<TransactionManager>) {
@@ -56,7 +36,8 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
             && manager.router.routing.leads(GroupId::META)
         {
             advanced = Instant::now();
-            let advancing = manager.change_retention(|retention, now| {
+            let layout = manager.handle();
+            let advancing = layout.change_retention(|retention, now| {
                 // The registers have one version, so this change fails if a graph is created meanwhile.
                 let held = manager
                     .named_graphs()?
@@ -93,7 +74,10 @@ pub(crate) async fn collect(weak: Weak<TransactionManager>) {
             if collected.get(&partition) >= Some(&horizon) {
                 continue;
             }
-            match unless_stopped(&manager, History::of(&manager).collect(partition, horizon)).await {
+            let collecting = async {
+                Jobs::on(&*manager.databases()?).collect(&*manager.handle(), partition, horizon).await
+            };
+            match unless_stopped(&manager, collecting).await {
                 Some(Ok(true)) => _ = collected.insert(partition, horizon),
                 Some(Err(error)) => tracing::debug!(%partition, %error, "history was not collected"),
                 Some(Ok(false)) => {}

@@ -1,9 +1,9 @@
-//! Reads and changes the [retention policy](Retention).
+//! Reads the [retention policy](Retention).
 
 use kotoba_graph::history::Retention;
+use kotoba_jobs::retention::decode;
 use kotoba_placement::Register;
-use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_txn::Timestamp;
+use kotoba_rpc::error::ClusterError;
 
 use crate::manager::TransactionManager;
 
@@ -15,23 +15,4 @@ impl TransactionManager {
     pub fn retention(&self) -> Result<Retention, ClusterError> {
         decode(self.router.handle.database.registers().get(Register::Retention))
     }
-
-    /// `change` also gets an issued timestamp, and is called again after a concurrent change.
-    pub(crate) async fn change_retention(
-        &self,
-        mut change: impl FnMut(&mut Retention, Timestamp) -> Result<(), ClusterError> + Send,
-    ) -> Result<(), ClusterError> {
-        let changing = self.registers.change_register(Register::Retention, |bytes| {
-            let before = decode(bytes)?;
-            let mut after = before.clone();
-            change(&mut after, self.router.known())?;
-            Ok((after != before).then(|| after.encode()))
-        });
-        changing.await.map(drop)
-    }
-}
-
-pub(crate) fn decode(bytes: &[u8]) -> Result<Retention, ClusterError> {
-    Retention::decode(bytes)
-        .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "the retention policy cannot be read"))
 }

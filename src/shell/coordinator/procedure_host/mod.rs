@@ -24,15 +24,11 @@ use kotoba_runtime::clock;
 use kotoba_txn::Timestamp;
 
 pub(crate) use self::{executor::JobProgress, graph_cache::GraphCache};
-use crate::{
-    manager::TransactionManager,
-    past::{point_in_time, retention},
-    transaction::Transaction,
-};
+use crate::{manager::TransactionManager, past::point_in_time, transaction::Transaction};
 
 /// The named graphs and the erasures in one version of the registers.
 fn decode(registers: &Registers) -> Result<(Catalog, ErasureState), ClusterError> {
-    let retention = retention::decode(registers.get(Register::Retention))?;
+    let retention = kotoba_jobs::retention::decode(registers.get(Register::Retention))?;
     let catalog = Catalog::decode(registers.get(Register::NamedGraphs), retention.horizon().0);
     let catalog =
         catalog.ok_or_else(|| ClusterError::new(ErrorCode::Internal, "the named graphs cannot be read"))?;

@@ -129,8 +129,8 @@ impl ReadService {
         };
         let indexes = self.admit(&partitions, options).await;
         // A fence here would not hold back the writes to the next layout.
-        let is_fenced =
-            is_fenced && partitions.iter().all(|(partition, _)| !handle.is_sealed(partition.group(), None));
+        let is_fenced = is_fenced
+            && partitions.iter().all(|(partition, _)| !handle.seal(partition.group()).refuses_latest());
         let reads = Arc::clone(&self.router.reads);
         let is_slow = partitions.iter().any(|(partition, _)| reads.may_scan_long(*partition, None));
         let position = move |((partition, _), admitted): (_, Result<Index, _>)| {

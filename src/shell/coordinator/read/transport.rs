@@ -398,9 +398,7 @@ impl ReadService {
             };
             indexes.push(match index {
                 Some(Ok(_))
-                    if handle.is_sealed(partition.group(), Some(timestamp))
-                        // Only the seal of a drop refuses the earliest snapshot.
-                        && !(reads_dropped && handle.is_sealed(partition.group(), Some(Timestamp::ZERO)))
+                    if handle.seal(partition.group()).refuses(timestamp, reads_dropped)
                         && handle.hint(partition.group()).is_some() =>
                 {
                     Err(ClusterError::new(

@@ -2,21 +2,9 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use kotoba_graph::copy::{Entries, Record};
-use kotoba_isolation::constraints::catalogue::Catalogue;
-use kotoba_placement::{PartitionId, Register, Registers, database::DatabaseId};
-use kotoba_rpc::error::ClusterError;
+use kotoba_placement::database::DatabaseId;
 
 use crate::Databases;
-
-/// The load that makes the partitions of a copy check its first write.
-pub(crate) fn constraints_of(registers: &Registers, partitions: u32) -> Result<Entries, ClusterError> {
-    let mut entries = Entries::new(1, partitions);
-    if let Some(constraints) = Catalogue::decode(registers.get(Register::Catalogue))?.unpublished() {
-        entries.add(PartitionId(0), Record::constraints(constraints));
-    }
-    Ok(entries)
-}
 
 impl Databases {
     /// The databases in which this node has found data that violates an inherited constraint.

@@ -11,10 +11,11 @@ use kotoba_isolation::{
     ReadSnapshot,
     errors::failure,
     memory::{Cost, Purpose, Reservation},
+    replay::may_retry,
 };
 use kotoba_query::{Context, DateTime, Error, Failure, Map, Share, Statement, Zone};
 use kotoba_rpc::{
-    error::{CONFLICT, ClusterError, UNKNOWN_OUTCOME, of_statement},
+    error::{ClusterError, of_statement},
     types::{Bookmark, Freshness, ReadLevel},
 };
 use kotoba_runtime::{Step, clock};
@@ -155,10 +156,7 @@ impl TransactionManager {
             let has_time =
                 first_retry.is_none_or(|since| since.elapsed() < RETRY_PERIOD) && activity.may_repeat();
             match done {
-                Err(error) if error.code == CONFLICT && has_time => {}
-                Err(error) if mutant!(UnknownCommitRetried) && error.code == UNKNOWN_OUTCOME && has_time => {
-                    activity.reopen();
-                }
+                Err(error) if has_time && may_retry(error.code) => {}
                 done => return Ok((Rows::Buffered(done?), self.freshness_of_commit(activity))),
             }
         }

@@ -5,8 +5,8 @@ use std::{io::Write as _, path::Path};
 use data_encoding::BASE64;
 use kotoba_base::level::FeatureLevel;
 use kotoba_graph::snapshot::SnapshotHeader;
-use kotoba_isolation::constraints::{catalogue::Catalogue, schema_history::SchemaHistory};
-use kotoba_placement::{PartitionId, Register, Registers};
+use kotoba_isolation::constraints::schema_history::rewind_schema;
+use kotoba_placement::{PartitionId, Registers};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::fs::{self, File};
 use kotoba_txn::Timestamp;
@@ -155,33 +155,4 @@ impl Manifest {
         let what = format!("it has format {}, this program reads up to {FORMAT_IDS}", manifest.format);
         Err(unusable(&path, &what))
     }
-}
-
-/// Has a new cluster create its constraints again, under a version above this one.
-pub(super) fn renew_constraints(registers: &mut Registers, above: u64) -> Result<(), ClusterError> {
-    let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
-    catalogue.inherit(above);
-    registers.set(Register::Catalogue, catalogue.encode());
-    Ok(())
-}
-
-/// Gives registers the schema of a snapshot, and has its constraints checked again. Returns whether that schema is known.
-///
-/// # Errors
-/// If the registers cannot be read.
-pub fn rewind_schema(registers: &mut Registers, to: Timestamp) -> Result<bool, ClusterError> {
-    let (saved, mut history) = (
-        Catalogue::decode(registers.get(Register::Catalogue))?,
-        SchemaHistory::decode(registers.get(Register::SchemaHistory))?,
-    );
-    let mut catalogue = saved.clone();
-    let is_known = history.rewind(&mut catalogue, to)?;
-    if catalogue != saved {
-        registers.set(Register::Catalogue, catalogue.encode());
-        registers.set(Register::SchemaHistory, history.encode());
-    }
-    if saved.constraints().chain(catalogue.constraints()).next().is_some() {
-        renew_constraints(registers, 0)?;
-    }
-    Ok(is_known)
 }

@@ -11,6 +11,7 @@
 //! positions and sessions stay valid. For another partition count, the backup is first rewritten (`repartition`).
 
 mod activation;
+mod archived;
 #[cfg(not(madsim))]
 mod ingest;
 #[cfg(not(madsim))]
@@ -45,7 +46,8 @@ use kotoba_store::sort::SortLimits;
 use kotoba_txn::Timestamp;
 
 pub use self::{
-    manifest::{Manifest, SavedPartition, rewind_schema},
+    archived::{Fetched, fetch},
+    manifest::{Manifest, SavedPartition},
     restore::{Backup, FirstNode},
     writer::{BackupWriter, Shape},
 };

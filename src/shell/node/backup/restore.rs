@@ -12,6 +12,7 @@ use kotoba_graph::{
     snapshot::{self, ImportError},
 };
 use kotoba_isolation::constraints::catalogue::Catalogue;
+use kotoba_isolation::constraints::schema_history::renew_constraints;
 use kotoba_placement::{GenesisMember, MetaGroup, NodeId, PartitionId, Register, Registers, TimeAnchors};
 use kotoba_rpc::{
     error::ClusterError,
@@ -26,8 +27,7 @@ use kotoba_store::graph_store::TablesStore;
 use kotoba_txn::Timestamp;
 
 use super::{
-    MANIFEST, Manifest, SavedPartition, erasure_notice, failed, file_name, manifest::renew_constraints,
-    read_anchors, survey, unusable,
+    MANIFEST, Manifest, SavedPartition, erasure_notice, failed, file_name, read_anchors, survey, unusable,
 };
 #[cfg(not(madsim))]
 use super::{Repartitioning, Unfinished, repartition::Rewritten, unwritable};

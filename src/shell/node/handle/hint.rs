@@ -108,7 +108,7 @@ impl GroupHint {
 
     /// Call this before [`Self::set_applied`].
     pub(crate) fn set_seal(&self, seal: Seal) {
-        self.seal_limit.store(seal.limit().0, Ordering::Release);
+        self.seal_limit.store(seal.limit().0.0, Ordering::Release);
     }
 
     pub(crate) fn set_applied(&self, index: Index) {

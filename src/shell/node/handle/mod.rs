@@ -30,6 +30,7 @@ pub(crate) use kotoba_base::limits::COMMANDS_WAITING_MAX;
 use kotoba_consensus::raft::{
     Body, GroupId, Index, Message, PeerId, Position, ReadMode, Refusal, ReplicaId, Term, TransferOutcome,
 };
+use kotoba_graph::seal::SealLimit;
 use kotoba_graph::{Outcome, single::Report, transaction::Answer};
 use kotoba_placement::{
     GroupIdExt as _, LevelRefusal, MetaOutcome, MetaState,
@@ -329,13 +330,9 @@ impl NodeHandle {
         })
     }
 
-    /// Whether a replica's seal refuses a snapshot, or the latest state if there is none. A strong reader checks once the replica has
-    /// applied its read index: this node may not know of a drop or a layout switch yet.
-    pub fn is_sealed(&self, group: GroupId, snapshot: Option<Timestamp>) -> bool {
-        let limit = self.hint(group).map_or(0, |hint| hint.seal_limit.load(Ordering::Acquire));
-        limit != u64::MAX
-            && snapshot.is_none_or(|snapshot| snapshot.0 >= limit)
-            && !mutant!(SealedPartitionServesReads)
+    /// A node without a replica of the group serves nothing of it.
+    pub fn seal(&self, group: GroupId) -> SealLimit {
+        SealLimit(Timestamp(self.hint(group).map_or(0, |hint| hint.seal_limit.load(Ordering::Acquire))))
     }
 
     /// The global ids of this node's replicas that are out of service, in all layouts but this one.

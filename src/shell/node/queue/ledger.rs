@@ -143,6 +143,24 @@ pub(super) struct Ledger {
     must_rewrite: bool,
 }
 
+/// Recovers a queue from its records, and acknowledges each delivery. Returns how many writes were undelivered, and how many were sent.
+#[cfg(feature = "fuzzing")]
+pub fn drain_queue(records: Vec<Bytes>) -> Option<(usize, usize)> {
+    let entry =
+        |(index, payload)| Entry { index: Index(index), term: TERM, kind: EntryKind::Normal, payload };
+    let (pace, now) = (Pace { burst: 1, soon: Duration::ZERO, later: Duration::ZERO }, Instant::now());
+    let mut ledger =
+        Ledger::recover(pace, Index::ZERO, &Vec::from_iter((1..).zip(records).map(entry)), now).ok()?;
+    let (undelivered, mut sent) = (ledger.counts().0, 0);
+    while let writes = ledger.deliver(now)
+        && !writes.is_empty()
+    {
+        sent += writes.len();
+        writes.iter().for_each(|write| ledger.answered(&key_of(write), Ok(()), now));
+    }
+    Some((undelivered, sent))
+}
+
 impl Ledger {
     pub(super) fn new(pace: Pace) -> Self {
         Self {
@@ -181,6 +199,11 @@ impl Ledger {
                 (Record::Taken { number, partition, target }, command) => {
                     let write = write_of(&command, partition.map(PartitionId))?;
                     let lane_key = LaneKey::new(&write.operation, write.hint, target.map(PartitionId));
+                    // A number or a request id is taken again only after its write has finished.
+                    [number]
+                        .into_iter()
+                        .chain(ledger.keys.get(&key_of(&write)).copied())
+                        .for_each(|earlier| ledger.remove(earlier));
                     ledger.insert(number, command, &write, lane_key, (entry.index, now));
                 }
                 (Record::Refused { number, code, what }, _) => {
@@ -355,8 +378,8 @@ impl Ledger {
 
     fn refuse(&mut self, number: u64, error: ClusterError) {
         if let Some(item) = self.items.get_mut(&number) {
-            item.state = State::Refused(error);
-            self.refused += 1;
+            let before = mem::replace(&mut item.state, State::Refused(error));
+            self.refused += usize::from(!matches!(before, State::Refused(_)));
             self.waiting.remove(&number);
             self.leave_queues(number);
         }

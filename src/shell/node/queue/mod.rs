@@ -12,6 +12,8 @@ mod ledger;
 mod record;
 mod refusal;
 
+#[cfg(feature = "fuzzing")]
+pub use self::ledger::drain_queue;
 use std::{
     collections::BTreeMap,
     path::PathBuf,

@@ -11,6 +11,8 @@ pub mod neighbors;
 pub mod remote;
 mod search;
 
+#[cfg(feature = "fuzzing")]
+pub use self::search::recode_search_cursor;
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter::repeat,
@@ -29,7 +31,7 @@ use kotoba_graph::{
     read::{HistoryPage, IfTruncated},
     transaction::ReadScope,
 };
-use kotoba_placement::{PartitionId, PeerIdExt as _, database::INDEX_GAP};
+use kotoba_placement::{PartitionId, PeerIdExt as _};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::{Entity, EntityKind, Query, QueryResult, ReadPlace, Version},
@@ -301,12 +303,9 @@ impl Reads {
         context: ReadContext<'_>,
     ) -> Result<Index, ClusterError> {
         let (barriers, group) = (&self.router.barriers, partition.group());
-        // The replica may still be loading, or the session may have seen a later layout. A strong read finds out.
         let is_usable = || {
             let applied = self.router.routing.applied(group).unwrap_or_default();
-            let is_open = !self.router.handle.is_sealed(group, None) || mutant!(LoadingReplicaServesReads);
-            is_open
-                && (context.highest_index() < applied.0 + INDEX_GAP / 2 || mutant!(SessionIgnoresLaterLayout))
+            self.router.handle.seal(group).allows_weak_read(applied, Index(context.highest_index()))
         };
         match context.freshness {
             Freshness::Session(_) if is_usable() => {

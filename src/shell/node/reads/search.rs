@@ -64,6 +64,12 @@ impl Position {
     }
 }
 
+/// Decodes a cursor of a database with two partitions, and encodes it again.
+#[cfg(feature = "fuzzing")]
+pub fn recode_search_cursor(bytes: &[u8]) -> Option<Bytes> {
+    Some(Position::from_bytes(bytes, LayoutId::default(), 2).ok()?.to_bytes())
+}
+
 /// Prefetches the first page of the next partition while the current one is processed.
 #[derive(Default)]
 struct Prefetch(Option<(PartitionId, JoinSet<Result<LocalPage, ClusterError>>)>);

@@ -78,7 +78,7 @@ impl Barriers {
         };
         let index = self.confirm_until(partition.group(), mode, goal, until).await?;
         let applied = self.applied_until(partition, index, until).await?;
-        match self.handle.is_sealed(partition.group(), None) {
+        match self.handle.seal(partition.group()).refuses_latest() {
             true => Err(ClusterError::new(
                 ErrorCode::Unavailable,
                 "the database is being dropped, started or repartitioned",

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use kotoba_error::{ClusterError, ErrorCode};
-use kotoba_placement::database::{DatabaseId, SYSTEM_NAME};
+use kotoba_placement::database::{DatabaseId, SYSTEM_NAME, normalize_name};
 
 /// The gRPC header with a [`DatabaseRef`]. Without it a call is for the default database.
 pub const HEADER: &str = "kotoba-database";
@@ -29,7 +29,7 @@ pub enum DatabaseRef {
 
 impl DatabaseRef {
     pub fn name(name: &str) -> Self {
-        Self::Name(if mutant!(DatabaseNameKeepsCase) { name.to_owned() } else { name.to_ascii_lowercase() })
+        Self::Name(normalize_name(name))
     }
 
     pub fn parse(header: &str) -> Self {

@@ -57,6 +57,17 @@ impl Column {
         Self { dimensions, chunks: Vec::new() }
     }
 
+    /// Whether chunks from a file have the sizes and counts that the other methods rely on.
+    pub(super) fn is_well_formed(&self) -> bool {
+        let fits = |(number, chunk): (usize, &Arc<Chunk>)| {
+            let least = if number == self.chunks.len() { 1 } else { CHUNK_SLOTS };
+            (least..=CHUNK_SLOTS).contains(&chunk.entries.len())
+                && chunk.entries.len().checked_mul(self.dimensions) == Some(chunk.codes.len())
+                && chunk.unlinked == chunk.entries.iter().flatten().filter(|entry| !entry.is_linked).count()
+        };
+        self.dimensions > 0 && !self.chunks.is_empty() && (1..).zip(&self.chunks).all(fits)
+    }
+
     /// Its slots, in use or free.
     pub(super) fn slots(&self) -> usize {
         self.chunks.last().map_or(0, |last| (self.chunks.len() - 1) * CHUNK_SLOTS + last.entries.len())

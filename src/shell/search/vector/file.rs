@@ -66,6 +66,7 @@ pub(super) fn load(
         for _ in 0..chunks {
             column.chunks.push(Arc::new(postcard::from_bytes(&read_record(&mut file)?).map_err(damaged)?));
         }
+        column.is_well_formed().ok_or_else(|| damaged("a column's sizes do not match"))?;
     }
     match contents.graph.as_ref().filter(|_| header.graph == hnsw::version()) {
         Some(graph) => graph.decode(&read_record(&mut file)?)?,

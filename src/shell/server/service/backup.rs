@@ -45,7 +45,7 @@ impl Services {
         let read = router.handle.read(partition.group(), ReadMode::Index, ReadUntil::Applied);
         read.await.map_err(|error| of_request(error, partition))?;
 
-        if router.handle.is_sealed(partition.group(), None) {
+        if router.handle.seal(partition.group()).refuses_latest() {
             return Err(ClusterError::Unavailable("the database is being repartitioned or dropped".into()));
         }
         let other = (kotoba_base::mutant!(BackupReadsWrongDatabase)

@@ -139,6 +139,7 @@ impl Journal {
         self.verdict().and(timestamps.violation.clone().map_or(Ok(()), Err))?;
         let mut operations = Vec::new();
         for call in &self.calls {
+            crate::probe::result(format_args!("{:?}", call.request));
             operations.extend(call.operations(timestamps)?);
         }
         for call in &self.calls {

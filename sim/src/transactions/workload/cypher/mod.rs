@@ -9,6 +9,7 @@
 //! | `environment` | what the transaction asks for, as requests that its client's task serves |
 //! | `memory` | refuses memory reservations |
 //! | `builder`, `index` | advance the projection and the search indexes |
+//! | `pairs` | a workload without faults: one write during each transaction |
 //! | `reference` | replays all transactions serially, on a graph without versions or indexes |
 
 mod builder;
@@ -16,7 +17,8 @@ mod environment;
 mod index;
 mod key_history;
 mod memory;
-mod reference;
+pub(crate) mod pairs;
+pub(crate) mod reference;
 mod schema;
 mod session;
 mod shared_reads;
@@ -61,26 +63,34 @@ struct Run {
     theme: Theme,
     skips_unchanged_writes: bool,
     /// Parsed statements keep their plans.
-    statements: RefCell<BTreeMap<&'static str, Arc<Statement>>>,
+    statements: RefCell<BTreeMap<Rc<str>, Arc<Statement>>>,
     records: RefCell<BTreeMap<OperationId, Record>>,
     key_history: RefCell<KeyHistory>,
     last_id: Cell<i64>,
+}
+
+impl Run {
+    fn start(operator: &Client, theme: Theme) -> Rc<Self> {
+        let (sim, profile) = (&operator.sim, operator.sim.with(|world| world.profile));
+        let run = Rc::new(Self {
+            node: SharedNode::new(profile.partitions as u32),
+            theme,
+            skips_unchanged_writes: operator.chance(500),
+            statements: RefCell::default(),
+            records: RefCell::default(),
+            key_history: RefCell::default(),
+            last_id: Cell::new(KEYED_NODES.into()),
+        });
+        sim.spawn(|sim| builder::run(Client::new(&sim, profile.clients + 1), run.node.clone()));
+        run
+    }
 }
 
 pub(crate) async fn run(sim: Sim) {
     let profile = sim.with(|world| world.profile);
     let operator = Client::new(&sim, profile.clients);
     let theme = operator.one_of(&statements::THEMES);
-    let run = Rc::new(Run {
-        node: SharedNode::new(profile.partitions as u32),
-        theme,
-        skips_unchanged_writes: operator.chance(500),
-        statements: RefCell::default(),
-        records: RefCell::default(),
-        key_history: RefCell::default(),
-        last_id: Cell::new(KEYED_NODES.into()),
-    });
-    sim.spawn(|sim| builder::run(Client::new(&sim, profile.clients + 1), run.node.clone()));
+    let run = Run::start(&operator, theme);
     load(&operator, &run).await;
     sim.with(World::enable_faults);
     sim.spawn(faults::run);

@@ -43,7 +43,7 @@ impl Output {
     }
 }
 
-pub(super) async fn execute(
+pub(crate) async fn execute(
     statement: &Statement,
     graph: impl Graph,
     parameters: &Map,
@@ -72,9 +72,10 @@ pub(super) fn check(
     mut key_uses: BTreeSet<Position>,
 ) -> Verdict {
     let (mut graph, mut statements) = (empty_graph(), BTreeMap::new());
-    let mut run = |graph: &mut MemoryGraph, text, parameters: &Map| {
-        let statement =
-            statements.entry(text).or_insert_with(|| Statement::parse(text).expect("the statement is valid"));
+    let mut run = |graph: &mut MemoryGraph, text: &str, parameters: &Map| {
+        let statement = statements
+            .entry(text.to_owned())
+            .or_insert_with(|| Statement::parse(text).expect("the statement is valid"));
         let (rows, summary) = ready(execute(statement, graph, parameters)).expect("no statement can fail");
         Output::of(&rows, &summary)
     };
@@ -94,7 +95,7 @@ pub(super) fn check(
             );
         }
         for (query, seen) in &record.steps {
-            let expected = run(&mut next, query.text, &query.parameters);
+            let expected = run(&mut next, &query.text, &query.parameters);
             ensure!(
                 seen.as_ref().is_none_or(|seen| *seen == expected),
                 Serializability,

@@ -10,7 +10,7 @@ use kotoba_isolation::{
     constraints::catalogue::Rule,
     replay::Transcript,
 };
-use kotoba_query::{Context, Error, Statement};
+use kotoba_query::{Context, Error, Statement, Summary, Value};
 
 use super::{
     Client, Run,
@@ -29,12 +29,12 @@ use crate::transactions::{
 };
 
 /// One attempt of a transaction.
-struct Session<'a> {
+pub(super) struct Session<'a> {
     client: &'a Client,
     run: &'a Run,
     id: OperationId,
-    mailbox: Arc<Mailbox>,
-    transaction: Transaction,
+    pub(super) mailbox: Arc<Mailbox>,
+    pub(super) transaction: Transaction,
 }
 
 /// Returns whether the client was told of a commit.
@@ -44,8 +44,8 @@ pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> b
     session.transaction.set_autocommit(queries.len() == 1);
     for (result, query) in (0..).zip(queries) {
         client.sim.sleep(client.one_of(&[0, 0, 0, 200, 800])).await;
-        let Some(output) = session.run(result, query, &mut transcript).await else { return false };
-        steps.push((query.clone(), Some(output)));
+        let Some((rows, summary)) = session.run(result, query, &mut transcript).await else { return false };
+        steps.push((query.clone(), Some(Output::of(&rows, &summary))));
         session.record(&steps);
     }
     let age = session.transaction.attempt().age;
@@ -107,7 +107,7 @@ pub(super) async fn fresh_snapshot(client: &Client, run: &Run, mailbox: &Mailbox
 }
 
 impl<'a> Session<'a> {
-    async fn begin(client: &'a Client, run: &'a Run, age: Option<Timestamp>) -> Self {
+    pub(super) async fn begin(client: &'a Client, run: &'a Run, age: Option<Timestamp>) -> Self {
         let (id, mailbox) = (client.begin(Kind::Transaction), Arc::new(Mailbox::new(&run.node)));
         let snapshot = fresh_snapshot(client, run, &mailbox).await;
         let options = TransactionOptions {
@@ -132,10 +132,16 @@ impl<'a> Session<'a> {
     }
 
     /// `None`: the transaction is aborted.
-    async fn run(&mut self, result: u64, query: &Query, transcript: &mut Transcript) -> Option<Output> {
+    pub(super) async fn run(
+        &mut self,
+        result: u64,
+        query: &Query,
+        transcript: &mut Transcript,
+    ) -> Option<(Vec<Vec<Value>>, Summary)> {
         let Self { client, run, mailbox, transaction, .. } = self;
-        let parse = || Arc::new(Statement::parse(query.text).expect("the statement is valid"));
-        let statement = Arc::clone(run.statements.borrow_mut().entry(query.text).or_insert_with(parse));
+        let parse = || Arc::new(Statement::parse(&query.text).expect("the statement is valid"));
+        let statement =
+            Arc::clone(run.statements.borrow_mut().entry(query.text.clone()).or_insert_with(parse));
         mailbox.drive(client, transaction.begin_statement(&statement)).await.expect("nothing interrupts it");
         if client.chance(if result == 0 { 100 } else { 300 })
             && let Some(savepoint) = transaction.savepoint()
@@ -168,6 +174,7 @@ impl<'a> Session<'a> {
                 .await,
         )?;
         transaction.end_statement();
+        crate::probe::result(format_args!("{rows:?} {:?}", summary.counters));
         transcript.on_statement(
             result,
             &statement,
@@ -178,17 +185,16 @@ impl<'a> Session<'a> {
         );
         transcript.on_rows(result, &rows, true);
         transcript.on_summary(result, &summary);
-        let output = Output::of(&rows, &summary);
         let text = |_: &World| {
             format!(
                 "operation {} at {}: {query:?} returns {:?}",
                 self.id,
                 transaction.timestamp(),
-                output.rows
+                Output::of(&rows, &summary).rows
             )
         };
         client.sim.with(|world| world.log(crate::trace::Kind::Client, None, text));
-        Some(output)
+        Some((rows, summary))
     }
 
     /// Notes what the client has seen. It must hold at the snapshot as that is now, or else at the commit.
@@ -197,7 +203,7 @@ impl<'a> Session<'a> {
         self.run.records.borrow_mut().insert(self.id, Record { steps: steps.to_vec(), ..Record::default() });
     }
 
-    async fn commit(self) -> End {
+    pub(super) async fn commit(self) -> End {
         let Self { client, run, id, mailbox, mut transaction } = self;
         schema::hold_until_dropped(client, run).await;
         let preparing = async {

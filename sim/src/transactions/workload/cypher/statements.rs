@@ -1,6 +1,6 @@
 //! The statements of a run. An anomaly needs one transaction to change just what another has read, so a run keeps to one theme.
 
-use std::sync::Arc;
+use std::{rc::Rc, sync::Arc};
 
 use kotoba_query::{Map, Value};
 
@@ -30,7 +30,7 @@ pub(super) struct Theme {
     pub(super) has_unique_key: bool,
 }
 
-const PLAIN: Theme = Theme { reads: &[], writes: &[], single_writes: 0, has_unique_key: false };
+pub(super) const PLAIN: Theme = Theme { reads: &[], writes: &[], single_writes: 0, has_unique_key: false };
 
 pub(super) const THEMES: [Theme; 17] = [
     // Ranges and prefixes.
@@ -241,7 +241,7 @@ pub(super) const THEMES: [Theme; 17] = [
 
 #[derive(Clone, Debug)]
 pub(super) struct Query {
-    pub(super) text: &'static str,
+    pub(super) text: Rc<str>,
     pub(super) parameters: Map,
 }
 
@@ -249,7 +249,7 @@ impl Query {
     /// What a single write means.
     pub(super) fn of_single_write(id: u8, creates: bool) -> Self {
         let text = if creates { "MERGE (:B {id: $i})" } else { "MATCH (n:B {id: $i}) DETACH DELETE n" };
-        Self { text, parameters: [("i".into(), Value::Integer(id.into()))].into() }
+        Self { text: text.into(), parameters: [("i".into(), Value::Integer(id.into()))].into() }
     }
 }
 
@@ -288,6 +288,6 @@ impl Run {
         };
         let names =
             text.split('$').skip(1).filter_map(|rest| rest.split(|c: char| !c.is_alphabetic()).next());
-        Query { text, parameters: names.map(|name| (name.into(), value(name))).collect() }
+        Query { text: text.into(), parameters: names.map(|name| (name.into(), value(name))).collect() }
     }
 }

@@ -124,7 +124,7 @@ impl Copier {
                 self.steps.push_back(Step::Checkpoint(self.checkpoint.clone()));
                 self.continue_bulk();
             }
-            (Pass::Probe, _) => self.steps.push_back(Step::Switch(SealEpoch::LOADING)),
+            (Pass::Probe, None) => self.steps.push_back(Step::Switch(SealEpoch::LOADING)),
             // Single writes do not close a partition, so each round raises the clocks.
             (_, None) => self.steps.push_back(if has_more { Step::Pin } else { Step::Seal }),
             _ if has_more => {}
@@ -132,6 +132,10 @@ impl Copier {
             (Pass::Sessions, _) => self.begin_pass(Pass::Digest, self.sources, sealed),
             (Pass::Digest, _) => self.begin_pass(Pass::Loaded, self.targets, sealed),
             (_, Some(epoch)) if self.balance == 0 => self.steps.push_back(Step::Switch(epoch)),
+            // If the seal was lifted meanwhile, another coordinator may have loaded later versions.
+            (Pass::Loaded, _) if !mutant!(OvertakenCopierCancels) => {
+                self.begin_pass(Pass::Probe, self.sources, sealed);
+            }
             _ => self.steps.push_back(Step::Cancel("the digest of the copy differs from that of its source")),
         }
     }

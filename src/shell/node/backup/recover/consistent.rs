@@ -8,12 +8,13 @@ use std::{fs::File, io::BufReader, path::Path};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::Index;
 use kotoba_graph::{cut::Cut, read::closed::complete_below, snapshot::ImportError};
+use kotoba_isolation::constraints::schema_history::renew_constraints;
 use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
 use super::{Plan, PlannedPartition, ScratchStore, Source, Survivor, Survivors, save};
-use crate::backup::{MANIFEST, Manifest, Unfinished, file_name, manifest::renew_constraints};
+use crate::backup::{MANIFEST, Manifest, Unfinished, file_name};
 
 /// What the directories hold and the new cluster will not.
 #[derive(Clone, Copy, Debug, Default)]

@@ -87,8 +87,10 @@ pub(super) async fn check(
     let refused = |error: ClusterError| {
         Violation::new(Check::Invariant, format!("timestamp {wanted} of the archive's {periods:?}: {error}"))
     };
-    let manifest =
-        catalog.fetch(Some(wanted), partitions, directory, &|| ()).await.map_err(refused)?.manifest;
+    let manifest = kotoba_db_cluster::backup::fetch(&catalog, Some(wanted), partitions, directory, &|| ())
+        .await
+        .map_err(refused)?
+        .manifest;
     let node = backups::restore(&worker, directory, &manifest).await.map_err(refused)?;
     backups::compare(&worker, node, &models, wanted.0.cast_signed(), newest.0.cast_signed()).await?;
     worker.journal().count("archives-restored");

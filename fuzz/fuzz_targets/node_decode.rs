@@ -1,0 +1,3 @@
+#![cfg_attr(fuzzing, no_main)]
+
+kotoba_fuzz::program!(node_decode);
