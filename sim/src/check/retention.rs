@@ -1,6 +1,6 @@
-//! Checks that the entries retained for lagging followers stay within the byte limit.
+//! Checks that logs stay bounded: the entries retained for lagging followers, and those of a witness. A damaged log cannot be purged.
 
-use kotoba_db_cluster::raft::{GroupId, Index, Replica, RoleKind};
+use kotoba_db_cluster::raft::{GroupId, Index, Replica};
 
 use super::{Check, Verdict, Violation};
 
@@ -10,7 +10,7 @@ use super::{Check, Verdict, Violation};
 /// If it keeps more.
 pub fn compacted(group: GroupId, replica: &Replica, index: Index, at_most: u64) -> Verdict {
     let (start, bytes) = (replica.status().start.index, replica.log_bytes());
-    if start >= index || bytes <= at_most || replica.role().role == RoleKind::Faulted {
+    if start >= index || bytes <= at_most || !replica.has_intact_hard_state() {
         return Ok(());
     }
     let message = format!(
@@ -18,4 +18,20 @@ pub fn compacted(group: GroupId, replica: &Replica, index: Index, at_most: u64) 
         replica.id()
     );
     Err(Violation::new(Check::Bounds, message))
+}
+
+/// Checks that a witness keeps fewer than `limit` committed entries. Nobody tells it to compact.
+///
+/// # Errors
+/// If it keeps more.
+pub fn witness(group: GroupId, replica: &Replica, limit: u64) -> Verdict {
+    let status = replica.status();
+    let kept = status.applied.0.saturating_sub(status.start.index.0);
+    if kept < limit || !replica.has_intact_hard_state() {
+        return Ok(());
+    }
+    Err(Violation::new(
+        Check::Bounds,
+        format!("{group}: the witness {} keeps {kept} committed entries", status.id),
+    ))
 }

@@ -11,7 +11,7 @@ use crate::{
         Check, Verdict, Violation, answers, convergence,
         linearizability::{self, Judgement},
         liveness::{self, Liveness},
-        sessions,
+        retention, sessions,
     },
     choice::{Chooser, Seeded, Topic},
     faults::DOWN_MIN,
@@ -184,6 +184,11 @@ impl<M: StateMachine> World<M> {
                 let state = self.hosts[at].process.as_ref().and_then(|process| process.state(group));
                 let audit = state.map_or(Ok(()), |(_, machine)| machine.audit());
                 self.check_state(at, group);
+                let replica =
+                    self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
+                if let Some(replica) = replica.filter(|_| self.is_witness_host(at)) {
+                    self.judge(retention::witness(group, replica, self.profile.limits.append_entries));
+                }
                 if let Err(what) = audit {
                     let host = self.hosts[at].number;
                     self.fail(Check::Invariant, format!("{group}: the state of host {host}: {what}"));

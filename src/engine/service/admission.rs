@@ -84,9 +84,11 @@ fn genesis(status: &Status) -> u64 {
 
 impl Admissions {
     /// Reads the file. If a group's log is gone, its floor and all watermarks are deleted first, because they must not admit a new log.
+    /// The log of a removed group is not lost: a crash may have come between its removal and the next write of the file.
     pub(crate) fn read<D: AppendDisk>(
         snapshots: &mut SnapshotStore<D>,
         groups: &[GroupId],
+        removed: &BTreeSet<GroupId>,
     ) -> Result<Self, StartError> {
         let failed = |error| {
             StartError::Disk(DiskError::Failed(format!(
@@ -94,6 +96,7 @@ impl Admissions {
             )))
         };
         let mut stored: Stored = files::read(&snapshots.disk, FILE).map_err(failed)?.unwrap_or_default();
+        stored.floors.retain(|group, _| !removed.contains(group) || mutant!(RemovalClearsWatermarks));
         let lost = stored.floors.extract_if(.., |group, _| groups.binary_search(group).is_err()).count();
         if lost > 0 || groups.is_empty() && !stored.watermarks.is_empty() {
             stored.watermarks.clear();
@@ -192,7 +195,7 @@ impl<M: Application, T> Service<M, T> {
         let is_used =
             |group: &GroupId| self.host.replica(*group).is_none_or(|it| !is_untouched(&it.status()));
         let highest = self.host.groups().into_iter().rfind(is_used);
-        let watermark = highest.max(self.host.engine().highest_removed_group());
+        let watermark = highest.max(self.host.engine().removed_groups().max());
         self.codec.push(from, &Message::Watermark(incarnation, watermark), &[]);
     }
 

@@ -160,11 +160,12 @@ impl<M: Application, T> Service<M, T> {
 
     fn on_host<D: AppendDisk>(
         settings: Settings,
-        host: Host<Deduplicated<M>, HostTag>,
+        mut host: Host<Deduplicated<M>, HostTag>,
         snapshots: &mut SnapshotStore<D>,
         now: Now,
     ) -> Result<Self, StartError> {
         let (origin @ Origin(_, boot), config, stored) = (snapshots.origin, &settings.host, host.groups());
+        let removed = host.engine().removed_groups().collect();
         let addresses = AddressBook::read(&snapshots.disk);
         let identity = [config.cluster.0, config.seed, snapshots.disk.random_seed(), boot.0, now.monotonic.0];
         let mut service = Self {
@@ -176,7 +177,7 @@ impl<M: Application, T> Service<M, T> {
             executor: Executor::default(),
             codec: Codec::new(config, settings.id),
             addresses: AddressBook::default(),
-            admissions: Admissions::read(snapshots, &stored)?,
+            admissions: Admissions::read(snapshots, &stored, &removed)?,
             gateway: Gateway::default(),
             groups: BTreeMap::new(),
             wakeups: BTreeSet::new(),

@@ -1499,4 +1499,10 @@ mutants! {
     M494 DanglingEdgesNotReported Databases Safety
         "an erasure does not report a relative that has only the edges of a deleted node",
         "a single write that deletes a node with an edge, and a short retention";
+    M495 DamagedReplicaPurges Raft Safety
+        "a replica whose log is damaged purges it, and records the wrong members at its start",
+        "damage that loses a configuration, and a compaction";
+    M496 RemovalClearsWatermarks Host Liveness
+        "a member takes the log of a removed group for lost, and cannot found later groups without all others",
+        "a crash during a removal, and a founder of the next group that loses its disk";
 }

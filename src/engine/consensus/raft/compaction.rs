@@ -32,6 +32,10 @@ impl Replica {
 
     /// Purges the entries up to `target`, which must be applied.
     pub(super) fn purge_to(&mut self, target: Index) {
+        // A damaged log may have lost a configuration, so its new start could record the wrong members.
+        if self.damaged && !mutant!(DamagedReplicaPurges) {
+            return;
+        }
         let start = self.log.start().index;
         // A damaged entry cannot be rewritten: until it is purged, it keeps its segment and all later ones.
         if target < start || target == start && !self.purge_pending {

@@ -100,7 +100,7 @@ pub struct Restored {
     pub configurations: Vec<ConfigurationEntry>,
     /// The state machine has applied every entry up to here.
     pub applied: Index,
-    /// Part of the log or of the hard state is damaged, so the replica does not vote, lead or confirm a leader.
+    /// Part of the log or of the hard state is damaged, so the replica does not vote, lead, confirm a leader or purge.
     pub damaged: bool,
 }
 

@@ -81,11 +81,10 @@ impl<M: StateMachine, T> Engine<M, T> {
         all.into_iter().filter(|id| !self.registry.removals.contains_key(id)).collect()
     }
 
-    /// The highest id of a group that is removed or being removed.
-    #[must_use]
-    pub fn highest_removed_group(&self) -> Option<GroupId> {
+    /// The groups that are removed or being removed.
+    pub fn removed_groups(&self) -> impl Iterator<Item = GroupId> {
         let removed = self.registry.tombstones.iter().map(|tombstone| tombstone.group);
-        removed.chain(self.registry.removals.keys().copied()).max()
+        removed.chain(self.registry.removals.keys().copied())
     }
 
     pub(crate) fn add_group(

@@ -147,7 +147,7 @@ impl ReplicaSet {
     }
 
     pub(super) fn purge(&mut self, id: GroupId, meta: SnapshotMeta) {
-        let Some(replica) = self.running.get_mut(&id).filter(|replica| !replica.damaged) else { return };
+        let Some(replica) = self.running.get_mut(&id) else { return };
         replica.incoming.take_if(|incoming| incoming.waiting.position.index <= meta.position.index);
         self.directives.push_back(Directive::Purged(id, meta.position));
         self.enqueue(GroupWrite { purge: Some(meta), ..GroupWrite::of(id) }, None);
