@@ -5,6 +5,7 @@
 
 mod faults;
 mod service;
+mod storage;
 
 use std::{collections::BTreeSet, fmt, mem, time::Duration};
 
@@ -13,7 +14,11 @@ use kotoba_db_cluster::{
     storage::wal::{MemDisk, ReadDisk as _},
 };
 
-pub(crate) use self::{faults::Fault, service::ServiceProcess};
+pub(crate) use self::{
+    faults::Fault,
+    service::ServiceProcess,
+    storage::{FileBackend, Storage},
+};
 use crate::{
     agenda::Agenda,
     check::{Check, Verdict, Violation},

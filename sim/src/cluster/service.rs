@@ -3,12 +3,12 @@
 use std::{any::Any, time::Duration};
 
 use kotoba_db_cluster::{
-    host::{ApplyCompletion, ApplyTask, ReplicaId, Storage, Task},
+    host::{ApplyCompletion, ApplyTask, ReplicaId, Task},
     service::{Deduplicated, Output, Service, application::Application},
     storage::wal::MemDisk,
 };
 
-use super::{Polled, Process};
+use super::{Polled, Process, Storage};
 use crate::check::{Verdict, Violation};
 
 /// Runs an apply task, and may check it.
@@ -17,7 +17,7 @@ pub(crate) type ApplyHook<M> =
 
 pub(crate) struct ServiceProcess<M: Application> {
     pub(crate) service: Service<M, u64>,
-    pub(crate) storage: Storage<MemDisk>,
+    pub(crate) storage: Storage,
     pub(crate) apply: ApplyHook<M>,
 }
 
@@ -57,6 +57,6 @@ impl<M: Application + 'static> Process for ServiceProcess<M> {
     }
 
     fn disks(&mut self) -> [&mut MemDisk; 2] {
-        [self.storage.log.writer.disk_mut(), &mut self.storage.snapshots.disk]
+        self.storage.disks()
     }
 }

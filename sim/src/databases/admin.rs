@@ -122,8 +122,14 @@ async fn erase(admin: &Client, layout: &SimLayout) -> Result<(), ClusterError> {
     let request = Request { targets: [Target::Identity(*node_cid(key).digest())].into(), keeps_current };
     let resolved = jobs.resolve_targets(layout, &request).await?;
     let erasure = Erasure { calls: BTreeMap::from([(request, resolved)]), wait: Duration::from_secs(5) };
+    with(|world| world.open_erasures += 1);
     jobs.erase(layout, &erasure).await?;
     let others = jobs.erase_derived(id, &erasure).await?;
+    with(|world| {
+        world.open_erasures -= 1;
+        let marks = world.cluster.retention(id).erasing.len();
+        world.require(verdict!(marks <= world.open_erasures, Bounds, "an erasure leaves its mark in {id}"));
+    });
     let held_by = Vec::from_iter(others.held_by.into_iter().map(|(id, _)| id));
     with(|world| {
         world.situations.count(Situation::Erased);

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use kotoba_db_cluster::{
     FeatureLevel,
-    graph::{level_entry, seal::Seal},
+    graph::{history::Retention, level_entry, seal::Seal},
     placement::{
-        GenesisMember, Incarnation, LevelCommand, MetaGroup, MetaState, NodeId, PartitionId,
+        GenesisMember, Incarnation, LevelCommand, MetaGroup, MetaState, NodeId, PartitionId, Register,
         database::{ControlState, DatabaseId, Directory, DirectoryChange, LayoutId},
     },
     raft::{GroupId, Index, Term},
@@ -127,6 +127,11 @@ impl Cluster {
         partition: PartitionId,
     ) -> Result<&mut Partition, ClusterError> {
         self.partitions.get_mut(&layout.group(partition.group())).ok_or(ClusterError::NoLeader)
+    }
+
+    pub(super) fn retention(&self, id: DatabaseId) -> Retention {
+        let register = self.controls.get(&id).map(|control| control.state.registers.get(Register::Retention));
+        Retention::decode(register.unwrap_or_default()).expect("the register is intact")
     }
 
     pub(super) fn control(&mut self, id: DatabaseId) -> Result<&mut ControlState, ClusterError> {

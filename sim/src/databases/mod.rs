@@ -26,10 +26,12 @@ mod reference;
 use std::time::Duration;
 
 use kotoba_db_cluster::{bounds, placement::database::DatabaseStatus};
+use kotoba_jobs::Layout;
 
 use self::{
     cluster::Cluster,
     executor::{sleep, spawn, with},
+    layout::SimLayout,
     network::{NODES, NodeState},
     node::Host,
     reference::Reference,
@@ -90,6 +92,8 @@ struct World {
     nodes: [NodeState; NODES],
     reference: Reference,
     archive: archive::Archive,
+    /// The erasures that have begun and not succeeded. Only those may have a mark in a register.
+    open_erasures: usize,
     /// The last id of a request, a transaction or a value.
     serial: u64,
 }
@@ -138,6 +142,7 @@ pub(crate) fn run(source: impl Source + 'static, trace: Trace) -> Reading {
         nodes: Default::default(),
         reference: Reference::default(),
         archive: archive::Archive::default(),
+        open_erasures: 0,
         serial: 0,
     };
     let (verdict, world) = executor::enter(world, || caught(|| executor::block_on(phases())).flatten());
@@ -173,6 +178,7 @@ async fn phases() {
     admin::repartition_in_quiet().await;
     client::audit().await;
     archive::audit().await;
+    await_collection().await;
     with(|world| world.require(world.reference.check_erasures(&world.cluster)));
 }
 
@@ -192,6 +198,27 @@ async fn settle() {
     }) {
         with(|world| world.require(verdict!(world.time < deadline, Liveness, "{busy}")));
         sleep(200).await;
+    }
+}
+
+/// Waits until all expired history is collected. A pin or a lock that a job has left behind would prevent that.
+async fn await_collection() {
+    let (deadline, directory) = with(|world| (world.time + HEALING_MAX, world.cluster.directory()));
+    for (id, database) in directory.all().filter(|(_, database)| database.is_open()) {
+        let layout = SimLayout::known(Host(0), database.layout).expect("the node has caught up");
+        let retention = with(|world| world.cluster.retention(id));
+        for partition in <dyn Layout>::partitions(&layout).filter(|_| retention.period.is_some()) {
+            while !matches!(layout.is_collectable(partition, retention.horizon()).await, Ok(false)) {
+                with(|world| {
+                    world.require(verdict!(
+                        world.time < deadline,
+                        Liveness,
+                        "database {id} keeps expired history"
+                    ));
+                });
+                sleep(200).await;
+            }
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     check::{Check, Verdict, Violation},
-    cluster::{Polled, Process, ServiceProcess},
+    cluster::{Polled, Process, ServiceProcess, Storage},
 };
 
 const GROUP: GroupId = GroupId(1);
@@ -63,7 +63,7 @@ impl<M: Simulated> Version for Audited<M> {
         service.advertise((settings.id.0 - 1).to_string());
         Ok(Box::new(Typed(ServiceProcess {
             service,
-            storage,
+            storage: Storage::BuiltIn(storage),
             apply: Box::new(move |task| audit.borrow_mut().apply(task)),
         })))
     }

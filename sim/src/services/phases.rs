@@ -35,7 +35,7 @@ impl<W: ServiceWorkload> World<W> {
         self.check_service()?;
         match self.cluster.below(Topic::Profile, 3) {
             1 => self.move_all(),
-            2 => self.lose_majority(),
+            2 if !self.has_backends => self.lose_majority(),
             _ => Ok(()),
         }
     }
@@ -73,15 +73,16 @@ impl<W: ServiceWorkload> World<W> {
             self.expect(|world| {
                 world.reconcile(node);
                 world.run_for(0)?;
-                let process = world.cluster.process(node).expect("all have restarted");
+                let process =
+                    &mut world.cluster.nodes[node].life.as_mut().expect("all have restarted").process;
                 let (groups, files) =
-                    (process.service.groups(), process.storage.snapshots.disk.list().unwrap_or_default());
+                    (process.service.groups(), process.storage.disks()[1].list().unwrap_or_default());
                 let is_left = |group: &GroupId| {
                     let is_own = |name: &String| {
                         name.starts_with(&format!("{}-", group.0)) && !name.ends_with(".removed")
                     };
                     !world.groups.contains(group)
-                        && (files.iter().any(is_own) || process.storage.log.writer.durable(*group).is_some())
+                        && (files.iter().any(is_own) || process.storage.has_log(*group))
                 };
                 let is_clean = groups == world.groups && !world.ledgers.keys().any(is_left);
                 Ok((!is_clean).then(|| format!("{} has {groups:?} and {files:?}", id_of(node))))

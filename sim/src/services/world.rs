@@ -22,7 +22,10 @@ use super::{
 use crate::{
     check::{Check, Verdict, Violation},
     choice::{Chooser, Topic},
-    cluster::{Cluster, FAULTS_END, Fault, Happening, MILLISECOND, ServiceProcess, Trouble, id_of},
+    cluster::{
+        Cluster, FAULTS_END, Fault, FileBackend, Happening, MILLISECOND, ServiceProcess, Storage, Trouble,
+        id_of,
+    },
     history::TrueTime,
     situations::Situation,
     trace::{Kind, Trace},
@@ -63,6 +66,8 @@ pub(super) struct World<W: ServiceWorkload> {
     pub(super) groups: Vec<GroupId>,
     pub(super) ledgers: BTreeMap<GroupId, Rc<RefCell<Ledger<W>>>>,
     pub(super) has_stores: bool,
+    /// The logs are in a `LogBackend`.
+    pub(super) has_backends: bool,
     /// A founder may lose its disks once, so no other is removed: two voters could not readmit one.
     pub(super) may_lose_disk: bool,
     /// All founders took part in the first group before there was another, so each may found all others with a majority.
@@ -108,6 +113,7 @@ impl<W: ServiceWorkload> World<W> {
         let (has_stores, operations) = (pick(&[0, 0, 1]) == 1, pick(&[0, 30, 100]) as u32);
         let (losses, stalls, longest) =
             (pick(&[0, 10, 60]) as u32, pick(&[0, 3, 20]) as u32, pick(&[1, 5, 30]) * MILLISECOND);
+        let has_backends = choices.chance(Topic::Profile, 4, 250);
         let may_lose_disk = faults.contains(&Fault::DiskLoss) && founders > 2;
         let trouble = Trouble { faults, losses, stalls, latency_max: longest, task_time_max: longest };
         Self {
@@ -116,6 +122,7 @@ impl<W: ServiceWorkload> World<W> {
             groups: vec![GroupId(1)],
             ledgers: [(GroupId(1), Rc::default())].into(),
             has_stores,
+            has_backends,
             may_lose_disk,
             has_watermarks: false,
             operations,
@@ -214,10 +221,17 @@ impl<W: ServiceWorkload> World<W> {
         settings.addresses.insert(id_of(node), self.address(node));
         (settings.id, settings.host.cluster) = (id_of(node), self.members[node].cluster);
         settings.host.seed = self.cluster.choices.below(Topic::Seed, node as u32, 2);
-        let (service, storage) = Service::open(settings, self.cluster.take_disks(node), Duration::ZERO)
-            .map_err(|error| {
-                Violation::new(Check::Recovery, format!("{} does not start: {error}", id_of(node)))
-            })?;
+        let disks = self.cluster.take_disks(node);
+        let opened = if self.has_backends {
+            Service::open_with_log(settings, FileBackend::open(disks.log), disks.snapshots, Duration::ZERO)
+                .map(|(service, storage)| (service, Storage::Backend(storage)))
+        } else {
+            Service::open(settings, disks, Duration::ZERO)
+                .map(|(service, storage)| (service, Storage::BuiltIn(storage)))
+        };
+        let (service, storage) = opened.map_err(|error| {
+            Violation::new(Check::Recovery, format!("{} does not start: {error}", id_of(node)))
+        })?;
         self.cluster
             .launch(node, ServiceProcess { service, storage, apply: Box::new(|task| Ok(task.run())) });
         self.members[node].tried.clear();

@@ -33,6 +33,9 @@ impl Historian {
         self.await_horizon(held + 1).await?;
         self.horizon = integer(&self.query("CALL db.retention.set(null)", &[]).await?[0][1]);
         self.catch_up().await?;
+        // Collection purges an entity that was deleted below the horizon, so a new incarnation may get another numeric id.
+        let alive = self.timeline.at(self.horizon);
+        self.timeline.numeric_ids.retain(|id, _| alive.contains_key(id));
         self.check_graph(Some(Value::Integer(self.horizon)), self.horizon).await?;
         for statement in ["AS OF $0 MATCH (n) RETURN n", "CALL db.retention.hold('h', duration('P1D'), $0)"] {
             let outcome = self.attempt(statement, &[Value::Integer(self.horizon - 1)]).await;
