@@ -63,16 +63,26 @@ NOT_REACHED, SAME_RUN, OTHER_RUN, OTHER_RESULTS, KILLED, PANICKED = CLASSES = (
 JOBS = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
 
 Baseline = dict[str, list[Run]]
+FAILED: list[Run] = []
 
 
 def run_seeds(workload: str, seeds: range) -> list[Run]:
-    with Simulator() as simulator:
-        runs = []
-        for seed in seeds:
-            runs.append(run := simulator.run(workload, seed))
-            if run.failure:
-                raise RuntimeError(f"seed {seed} of {workload} fails without a mutant: {': '.join(run.failure)}")
-        return runs
+    runs: list[Run] = []
+    while len(runs) < len(seeds):
+        with Simulator() as simulator:
+            for seed in seeds[len(runs) :]:
+                runs.append(simulator.run(workload, seed))
+                # The process may have ended.
+                if runs[-1].failure:
+                    break
+    return runs
+
+
+def report_failure(run: Run) -> None:
+    """A failure without a mutant does not end a long measurement, but it fails the command."""
+    if run.failure:
+        FAILED.append(run)
+        print(f"seed {run.seed} of {run.workload} fails without a mutant: {': '.join(run.failure)}", file=sys.stderr)
 
 
 def baseline(first_seed: int, scale: float) -> Baseline:
@@ -86,9 +96,11 @@ def baseline(first_seed: int, scale: float) -> Baseline:
                 parts = pool.map(run_seeds, [workload] * JOBS, [range(first_seed + job, end, JOBS) for job in range(JOBS)])
                 cache.write_bytes(pickle.dumps((key, sorted(itertools.chain(*parts), key=lambda run: run.seed))))
         runs[workload] = pickle.loads(cache.read_bytes())[1]
+        for run in runs[workload]:
+            report_failure(run)
     every = list(itertools.chain(*runs.values()))
     searches, undecided = sum(run.searches for run in every), sum(run.undecided for run in every)
-    print(f"{len(every)} seeds pass, and {undecided} of their {searches} searches for a linearization stay undecided\n")
+    print(f"{len(FAILED)} of {len(every)} seeds fail, and {undecided} of their {searches} searches for a linearization stay undecided\n")
     return runs
 
 
@@ -170,7 +182,8 @@ class Lane:
 
 def hunt_one(mutant: Mutant, runs: Baseline, cpu_seconds: int) -> tuple[str, str]:
     """Returns the mutant's class, and the evidence."""
-    lanes = [Lane(own, reaching) for own in runs.values() if (reaching := [run for run in own if run.sides & mutant.sides])]
+    reaching = {name: [run for run in own if run.sides & mutant.sides and not run.failure] for name, own in runs.items()}
+    lanes = [Lane(runs[name], own) for name, own in reaching.items() if own]
     if not lanes:
         return NOT_REACHED, ""
     spent, changes = 0.0, Counter[str]()
@@ -181,7 +194,9 @@ def hunt_one(mutant: Mutant, runs: Baseline, cpu_seconds: int) -> tuple[str, str
             lane.cpu_seconds += run.cpu_seconds
             spent += run.cpu_seconds
             if run.failure:
-                run_seeds(lane.workload, range(seed, seed + 1))
+                if (alone := run_seeds(lane.workload, range(seed, seed + 1))[0]).failure:
+                    report_failure(alone)
+                    continue
                 check = run.failure[0]
                 return PANICKED if check == "assertion" else KILLED, f"{check} after {spent:.1f} s, seed {seed} of {lane.workload}"
             if control := lane.controls.get(seed):
@@ -228,11 +243,12 @@ def main() -> int:
         parser.error(f"sample {options.sample} has no mutant {', '.join(sorted(unknown))}")
     build()
     runs = baseline(options.first_seed, options.scale)
-    return guards(sites, runs) if options.command == "guards" else hunt(mutants, runs, options.cpu_seconds)
+    status = guards(sites, runs) if options.command == "guards" else hunt(mutants, runs, options.cpu_seconds)
+    return 1 if FAILED else status
 
 
 if __name__ == "__main__":
     try:
         sys.exit(main())
-    except (subprocess.CalledProcessError, RuntimeError) as error:
+    except subprocess.CalledProcessError as error:
         sys.exit(f"error: {error}")
