@@ -12,7 +12,7 @@ use std::{
     path::Path,
     sync::{
         Arc, Mutex, OnceLock,
-        atomic::{AtomicU32, AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst},
         mpsc,
     },
     thread,
@@ -400,6 +400,46 @@ fn the_store_opens_after_every_loss_of_power() {
         sound += losses.sound.into_inner();
     }
     println!("the store was sound after {sound} losses of power");
+}
+
+/// A failed flush may leave `current` pointing to its manifest. A compaction that ends next writes a manifest of the same name.
+#[test]
+fn a_compaction_does_not_overwrite_the_manifest_of_a_failed_flush() {
+    let _alone = alone();
+    let faults = Arc::new(Mutex::new(Vec::new()));
+    for seed in 1..=4 {
+        let directory = tempfile::tempdir().expect("there is room");
+        let (found, is_failing) = (Arc::clone(&faults), Arc::new(AtomicBool::new(false)));
+        let is_checked = Arc::clone(&is_failing);
+        let open_image = move |image: &Path| {
+            if is_checked.load(SeqCst) {
+                found.lock().expect("no thread panics with it").extend(open_default(image).err());
+            }
+        };
+        disk::watch(directory.path(), seed, 1, open_image, || {
+            let store = open_default(directory.path()).expect("the directory is usable");
+            // The last table starts a compaction, and its many rows keep that running during the next flush.
+            for table in 1..=32 {
+                let mut batch = Batch::new();
+                for row in 0..if table == 32 { 30_000_u16 } else { 1 } {
+                    batch.insert([&[0, 0, 0, 1][..], &row.to_be_bytes(), &[table]].concat(), vec![]);
+                }
+                store.commit(batch).expect("memory has room");
+                store.persist().expect("the disk works");
+            }
+            let mut refusals = 0..2;
+            disk::refuse(move |path| {
+                let is_refused = path.ends_with("current") && refusals.next().is_some();
+                is_failing.fetch_or(is_refused, SeqCst);
+                is_refused
+            });
+            add_noise(&store, 2, 0, 1);
+            eventually("the flush succeeds", || store.persist().is_ok());
+            eventually("the compaction ends", || store.figures().merges > 0);
+            assert_eq!(disk::refused(), 2, "the update and its rollback have failed");
+        });
+    }
+    assert_eq!(*faults.lock().expect("no thread panics with it"), []);
 }
 
 /// The control: the checks must catch a store whose own journal is flushed only now and then, as in release 0.1.

@@ -1,23 +1,38 @@
-//! Validates the `current` file, which holds the number and checksum of the manifest that lists the tables.
+//! Validates and repairs the `current` file, which holds the number and checksum of the manifest that lists the tables.
 //!
 //! `lsm-tree` writes the checksum but never verifies it. A flipped bit in the manifest could make it take old rows for new ones,
 //! or delete tables. Without this file it would start an empty tree among the old tables.
+//!
+//! A manifest update may fail after `current` points to the new manifest. The library's next update writes a manifest of the same
+//! name in place, which a power loss would then leave damaged. So updates take a lock, and roll a failed one back first.
 
 use std::{
     fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        Condvar, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    thread::{self, ThreadId},
 };
 
 use lsm_tree::file::{CURRENT_VERSION_FILE, TABLES_FOLDER};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::lock;
+
 /// The `current` file of a directory of tables.
+#[derive(Debug)]
 pub(super) struct Current {
     directory: PathBuf,
     /// The file's cached contents may not be durable.
     is_dirty: AtomicBool,
+    /// The number of the manifest in memory when the lock was last released.
+    manifest: AtomicU64,
+    /// The thread that may update the manifest. A compaction takes the lock in a callback, so no guard can hold it.
+    updater: Mutex<Option<ThreadId>>,
+    released: Condvar,
 }
 
 fn damaged(cause: &str) -> io::Error {
@@ -26,7 +41,13 @@ fn damaged(cause: &str) -> io::Error {
 
 impl Current {
     pub(super) fn new(directory: &Path) -> Self {
-        Self { directory: directory.into(), is_dirty: AtomicBool::new(false) }
+        Self {
+            directory: directory.into(),
+            is_dirty: AtomicBool::new(false),
+            manifest: AtomicU64::new(0),
+            updater: Mutex::default(),
+            released: Condvar::new(),
+        }
     }
 
     fn path(&self) -> PathBuf {
@@ -61,14 +82,39 @@ impl Current {
         }
     }
 
-    /// Ensures that the file durably points to `manifest`, the one in memory. No other manifest may be written meanwhile.
-    ///
-    /// A manifest update may fail after reaching the disk. The next attempt would then overwrite the very manifest that recovery
-    /// would use.
+    /// Flushes the file and its directory. A killed process may have left either unflushed.
     ///
     /// # Errors
     /// If the disk fails.
-    pub(super) fn sync_manifest_pointer(&self, manifest: u64) -> io::Result<()> {
+    pub(super) fn sync(&self) -> io::Result<()> {
+        fs::File::open(self.path())?.sync_all()?;
+        fs::File::open(&self.directory)?.sync_all()
+    }
+
+    /// Waits until this thread may update the manifest.
+    pub(super) fn lock(&self) {
+        let updater = self.released.wait_while(lock(&self.updater), |updater| updater.is_some());
+        *updater.unwrap_or_else(PoisonError::into_inner) = Some(thread::current().id());
+    }
+
+    /// Releases the lock if this thread holds it. `manifest` returns the one in memory, if that may have changed.
+    pub(super) fn unlock(&self, manifest: impl FnOnce() -> Option<u64>) {
+        let mut updater = lock(&self.updater);
+        if *updater == Some(thread::current().id()) {
+            if let Some(manifest) = manifest() {
+                self.manifest.store(manifest, Relaxed);
+            }
+            *updater = None;
+            self.released.notify_one();
+        }
+    }
+
+    /// Ensures that the file durably points to the manifest in memory. The caller holds the lock.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub(super) fn roll_back(&self) -> io::Result<()> {
+        let manifest = self.manifest.load(Relaxed);
         if self.is_dirty.load(Relaxed) || !fs::read(self.path())?.starts_with(&manifest.to_le_bytes()) {
             self.is_dirty.store(true, Relaxed);
             // Overwrite in place, which works on a full disk. The contents are smaller than a sector.

@@ -32,7 +32,7 @@ use lsm_tree::{
 };
 
 use super::{
-    Error, Space, TablesOptions,
+    Error, RETRY_INTERVAL, Space, TablesOptions,
     compaction::{LEVEL_0_TABLES, LEVELS, Level, Scheduler, Step},
     generation::Generation,
     leftovers::Leftovers,
@@ -70,9 +70,17 @@ pub(super) struct Tree {
     /// Counts the versions.
     versions: AtomicU64,
     leftovers: Leftovers,
-    current: Current,
-    /// Rises with each manifest.
-    visible: SequenceNumberCounter,
+    current: Arc<Current>,
+}
+
+/// Releases the manifest's lock if this thread holds it.
+struct UnlockManifest<'t>(&'t Tree);
+
+impl Drop for UnlockManifest<'_> {
+    fn drop(&mut self) {
+        // A panic may have poisoned the tree, but the other threads must still be released.
+        self.0.current.unlock(|| (!std::thread::panicking()).then(|| self.0.tables.current_version().id()));
+    }
 }
 
 impl fmt::Debug for Tree {
@@ -94,18 +102,16 @@ impl Tree {
     /// # Errors
     /// If it cannot be used or is damaged.
     pub(super) fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
-        let current = Current::new(directory);
+        let current = Arc::new(Current::new(directory));
         let exists = current.check().map_err(|error| Error::of_io("open", &error))?;
         if exists {
             sections::check(directory).map_err(|error| Error::of_io("open", &error))?;
-            // A killed process may not have flushed the name of its last manifest, and the log is purged by what is found here.
-            std::fs::File::open(directory)
-                .and_then(|file| file.sync_all())
-                .map_err(|error| Error::of_io("open", &error))?;
+            // The log is purged by what is found here.
+            current.sync().map_err(|error| Error::of_io("open", &error))?;
         }
         let sequence = SequenceNumberCounter::default();
         let visible = SequenceNumberCounter::default();
-        let compaction_filter = Arc::new(CompactionFilter::default());
+        let compaction_filter = Arc::new(CompactionFilter::new(&current));
         let bloom = BloomConstructionPolicy::BitsPerKey(options.bloom_bits_per_row);
         let lookup_bytes = (options.cache_bytes / LOOKUP_SHARE).min(LOOKUP_BYTES_MAX);
         let tables = Config::new(directory, sequence.clone(), visible.clone())
@@ -132,6 +138,8 @@ impl Tree {
         let next = tables.get_highest_persisted_seqno().map_or(0, |highest| highest + 1);
         sequence.set(next);
         visible.set(next);
+        current.lock();
+        current.unlock(|| Some(tables.current_version().id()));
         Ok(Self {
             tables,
             scheduler: Mutex::default(),
@@ -142,17 +150,14 @@ impl Tree {
             versions: AtomicU64::new(1),
             leftovers: Leftovers::new(directory),
             current,
-            visible,
         })
     }
 
-    /// Rolls back a manifest update that failed halfway.
-    fn sync_manifest_pointer(&self) -> io::Result<()> {
-        let AnyTree::Standard(tree) = &self.tables else { unreachable!("key-value separation is off") };
-        let (seen, manifest) = (self.visible.get(), tree.current_version().id());
-        let _exclusive = tree.get_version_history_lock();
-        // Otherwise a newer manifest has just been written completely.
-        if self.visible.get() == seen { self.current.sync_manifest_pointer(manifest) } else { Ok(()) }
+    /// Locks the manifest for an update, after rolling back one that failed halfway.
+    fn lock_manifest(&self) -> io::Result<UnlockManifest<'_>> {
+        self.current.lock();
+        let unlock = UnlockManifest(self);
+        self.current.roll_back().map(|()| unlock)
     }
 
     /// The current version of the tables.
@@ -225,9 +230,9 @@ impl Tree {
             }
             .map_err(failed("write"))?;
         }
-        self.sync_manifest_pointer().map_err(|error| Error::of_io("write", &error))?;
-        // Roll back immediately, because a compaction may be about to finish. A failed rollback is retried before the next update.
-        ingestion.finish().map_err(failed("write")).inspect_err(|_| drop(self.sync_manifest_pointer()))?;
+        let unlock = self.lock_manifest().map_err(|error| Error::of_io("write", &error))?;
+        ingestion.finish().map_err(failed("write"))?;
+        drop(unlock);
         if hashes.len() < self.filtered_rows_max {
             // Compactions only remove tables from level 0, so the new ones are this flush's.
             self.filters.insert(self.newest_tables().difference(&before).copied(), &hashes);
@@ -258,7 +263,7 @@ impl Tree {
     /// # Errors
     /// If the disk fails, is full, or a table is damaged. All rows are as they were.
     pub(super) fn compact(&self, is_idle: bool) -> Result<bool, Error> {
-        self.sync_manifest_pointer().map_err(|error| Error::of_io("merge", &error))?;
+        let mut unlock = self.lock_manifest().map_err(|error| Error::of_io("merge", &error))?;
         let step = {
             // The levels are read under the lock, so they include every step that has ended.
             let mut scheduler = lock(&self.scheduler);
@@ -267,10 +272,16 @@ impl Tree {
         let Some(step) = step else { return Ok(false) };
         let strategy: Arc<dyn CompactionStrategy> = match step {
             Step::Move(level) => Arc::new(MoveDown(level, level + 1)),
-            Step::Merge { from, into, .. } => Arc::new(PullDown(from, into)),
+            Step::Merge { from, into, .. } => {
+                // Flushes go on during a merge. Its filter takes the lock again after the last row.
+                drop(unlock);
+                unlock = UnlockManifest(self);
+                Arc::new(PullDown(from, into))
+            }
         };
         // Old versions of rows can all go, because a [`Version`] holds tables, not sequence numbers.
         let compacted = self.tables.compact(strategy, SeqNo::MAX);
+        drop(unlock);
         lock(&self.scheduler).end(step, compacted.is_ok());
         match compacted {
             _ if self.is_stopped() => Ok(false),
@@ -311,7 +322,7 @@ impl Tree {
     /// Removes the files of failed flushes and compactions, and returns whether it succeeded. None may be running.
     pub(super) fn remove_leftovers(&self) -> bool {
         self.leftovers.protect(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
-        let removed = self.sync_manifest_pointer().and_then(|()| self.leftovers.remove());
+        let removed = self.lock_manifest().and_then(|_unlock| self.leftovers.remove());
         removed
             .inspect_err(|error| {
                 tracing::debug!("unfinished tables of the graph store stay for now: {error}");
@@ -429,12 +440,24 @@ impl DoubleEndedIterator for UntilFailure {
 }
 
 /// Decides which rows a compaction keeps, and whether it continues.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct CompactionFilter {
     spaces: Mutex<BTreeSet<Space>>,
     /// Spaces dropped since the last full compaction was requested.
     ended: AtomicU32,
     control: Arc<CompactionControl>,
+    current: Arc<Current>,
+}
+
+impl CompactionFilter {
+    fn new(current: &Arc<Current>) -> Self {
+        Self {
+            spaces: Mutex::default(),
+            ended: AtomicU32::default(),
+            control: Arc::default(),
+            current: Arc::clone(current),
+        }
+    }
 }
 
 /// Signals to a running compaction.
@@ -457,6 +480,7 @@ impl Factory for CompactionFilter {
             last: None,
             control: Arc::clone(&self.control),
             throttle: CompactionThrottle::default(),
+            current: Arc::clone(&self.current),
         })
     }
 }
@@ -467,6 +491,7 @@ struct Filter {
     last: Option<(Space, bool)>,
     control: Arc<CompactionControl>,
     throttle: CompactionThrottle,
+    current: Arc<Current>,
 }
 
 impl RowFilter for Filter {
@@ -484,5 +509,18 @@ impl RowFilter for Filter {
         self.last = Some((space, is_live));
         // A dropped space is never read again, so it is harmless if older rows resurface there.
         Ok(if is_live { Verdict::Keep } else { Verdict::Destroy })
+    }
+
+    /// The library updates the manifest next and cannot be told to fail, so this waits until a pending rollback succeeds. A store
+    /// that is closing does not wait for a disk that keeps failing.
+    fn finish(self: Box<Self>) {
+        loop {
+            self.current.lock();
+            if self.current.roll_back().is_ok() || self.control.stop.load(Relaxed) {
+                return;
+            }
+            self.current.unlock(|| None);
+            std::thread::park_timeout(RETRY_INTERVAL);
+        }
     }
 }
