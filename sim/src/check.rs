@@ -15,7 +15,6 @@
 //! | [`member_changes`] | a change of members keeps the group available (thesis, 4.2.1) | every configuration change |
 //! | [`recovery`] | a restart finds every acknowledged write, or reports the damage | every restart |
 //! | `durability` | what a replica counts as durable is on its disk (reported as `promise`) | every completed write |
-//! | `log_forks` | a copy of the log survives crashes, I/O errors and losses (`recovery`), and frees old segments (`bounds`) | a sample of the batches |
 //! | [`lost_acknowledgements`] | a match index only falls if the follower's disk lost data (5.4) | every append reply |
 //! | [`replay`] | the core is deterministic | every run of the whole program |
 //! | [`resending`] | retransmissions are rate-limited | every snapshot chunk, all entries |
@@ -55,8 +54,6 @@ pub mod later_terms;
 pub mod linearizability;
 #[cfg(feature = "database")]
 pub mod liveness;
-#[cfg(feature = "database")]
-pub(crate) mod log_forks;
 #[cfg(feature = "database")]
 pub mod log_matching;
 #[cfg(feature = "database")]

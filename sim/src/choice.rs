@@ -146,8 +146,6 @@ topics! {
         Tear,
         /// Whether voters restart while their lease promise to a leader is still valid.
         Promised,
-        /// Whether and when a connection is reported as closed while replies are in flight.
-        Closed,
         /// Whether nodes are removed from the routing table, and when others learn of it.
         Listed,
         /// Whether the leader of a hibernating group goes down.

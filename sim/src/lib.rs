@@ -66,7 +66,7 @@ pub mod profile;
 pub mod report;
 #[cfg(feature = "database")]
 pub mod runner;
-#[cfg(all(feature = "database", any(test, madsim)))]
+#[cfg(feature = "database")]
 mod serial;
 #[cfg(all(feature = "database", not(madsim)))]
 mod services;

@@ -96,8 +96,6 @@ pub struct NetworkFaults {
     pub partitions: u32,
     /// Weight of losing one follower's replies for a while.
     pub lost_answers: u32,
-    /// Chance that a connection is reported as closed while it carries a rejection, or while a follower's replies are lost.
-    pub closings: u32,
     /// Chance that a message, or a copy, is held until its receiver waits for one of its kind again.
     pub holds: u32,
     /// The capacity of a link in messages. Further ones are dropped.
@@ -351,7 +349,6 @@ impl Profile {
                 in_order: false,
                 partitions: small(pick(&[0, 0, 10, 30])),
                 lost_answers: small(pick(&[0, 0, 3, 10])),
-                closings: 0,
                 holds: 0,
                 queue_max: small(pick(&[4_096, 4_096, 64, 4])),
                 failed_replication: 0,
@@ -408,7 +405,7 @@ impl Profile {
         profile.lease(&mut pick);
         profile.witness(&mut pick);
         profile.administration.most_bytes = pick(&[u64::MAX, u64::MAX, 2_000, 0]);
-        profile.network.closings = profile.network.closings.max(small(pick(&[0, 0, 300])));
+        profile.network.holds = profile.network.holds.max(small(pick(&[0, 0, 10])));
         profile.process.torn_writes = small(pick(&[0, 0, 100, 400]));
         profile.process.broken_promises = small(pick(&[0, 500]));
         profile.administration.unlisted = small(pick(&[0, 0, 300, 1_000]));

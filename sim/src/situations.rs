@@ -60,8 +60,6 @@ macro_rules! situations {
                         | Self::TornSegment
                         | Self::TornTerm
                         | Self::PromisesBroken
-                        | Self::ClosedAhead
-                        | Self::ClosedUnderLoad
                         | Self::Unlisted
                         | Self::EndedSilently
                         | Self::Forgotten
@@ -208,10 +206,6 @@ situations! {
     TornTerm = "crashes-inside-a-term-and-its-entries",
     /// A leader's voters restarted while their lease promises were still valid.
     PromisesBroken = "restarts-within-lease-promises",
-    /// A connection was reported as closed before its last messages were delivered.
-    ClosedAhead = "connections-closed-ahead-of-an-answer",
-    /// A connection was reported as closed while its window was full.
-    ClosedUnderLoad = "connections-closed-with-full-windows",
     /// A node was removed from the routing table.
     Unlisted = "nodes-no-longer-listed",
     /// The leader of a hibernating group went down while clients were idle.
@@ -298,7 +292,6 @@ impl Situation {
             Self::TornTerm
             | Self::PromisesBroken
             | Self::SpoiltTogether
-            | Self::ClosedUnderLoad
             | Self::Forgotten
             | Self::HarmedTogether
             | Self::Mended
@@ -314,18 +307,14 @@ impl Situation {
 /// Faults of the world that are counted like a [`Situation`], which is exhaustive and cannot grow.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Probe {
-    LogForked,
     FaultInRepair,
     DelayedAcrossTerms,
 }
 
 impl Probe {
     /// Their names in reports, and the number of full-length runs from which each is required.
-    pub(crate) const EXPECTED: [(&str, u64); 3] = [
-        ("faults-on-forked-logs", 200),
-        ("faults-during-repair", 1_000),
-        ("messages-delayed-across-terms", 1_000),
-    ];
+    pub(crate) const EXPECTED: [(&str, u64); 2] =
+        [("faults-during-repair", 1_000), ("messages-delayed-across-terms", 1_000)];
 }
 
 /// How often each situation occurred.

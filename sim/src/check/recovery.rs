@@ -85,6 +85,7 @@ impl Kept {
     }
 
     /// The groups that are held.
+    #[cfg(madsim)]
     pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
         self.groups.keys().copied()
     }

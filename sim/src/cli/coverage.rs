@@ -22,14 +22,13 @@ const TRANSACTIONS_FACTOR: u64 = 12;
 /// larger does not miss it by chance.
 const MARGIN: u64 = 10;
 
-/// These depend on the operations of a machine: a user's may never read, or write too little to fill a window.
-const WORKLOAD_DEPENDENT: [Situation; 7] = [
+/// These depend on the operations of a machine: a user's may never read.
+const WORKLOAD_DEPENDENT: [Situation; 6] = [
     Situation::ReadAnswered,
     Situation::ReadAtFollower,
     Situation::ReadByLease,
     Situation::ReadInherited,
     Situation::RefusedBusy,
-    Situation::ClosedUnderLoad,
     Situation::Explained,
 ];
 

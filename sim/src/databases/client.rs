@@ -42,7 +42,7 @@ use crate::{
     transactions::{
         cluster::{Response, intact},
         node::supervisor::Unlimited,
-        workload::cypher::reference::execute,
+        workload::cypher::session::execute,
     },
 };
 

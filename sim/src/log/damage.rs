@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kotoba_db_cluster::{
     raft::GroupId,
     storage::wal::{
-        EntryKind, MemDisk, SegmentNumber, WalWriter,
+        Disk as _, EntryKind, MemDisk, SegmentNumber, WalWriter,
         codec::{ALIGNMENT, DATA_START, RECORD_HEADER_BYTES, RecordHeader, RecordKind, Seal},
         recovery::segment_name,
     },
@@ -52,7 +52,7 @@ impl World<'_> {
             (2, [_, ..], _) => records[self.below(Topic::Spoil, records.len() as u64) as usize].0,
             _ => written[self.below(Topic::Spoil, written.len() as u64) as usize],
         } + self.below(Topic::Spoil, ALIGNMENT as u64) as usize;
-        let kind = self.below(Topic::Spoil, 8);
+        let kind = self.below(Topic::Spoil, 9);
         self.note(Kind::Fault, format_args!("damage {kind} at offset {offset} of segment {segment}"));
         match kind {
             0..5 => {
@@ -84,6 +84,7 @@ impl World<'_> {
                     .for_each(|it| it.fill(0));
                 disk.put(&name, bytes);
             }
+            7 if oldest < newest => disk.remove(&name).expect("the disk has power"),
             // Only the next segment's header tells where an older one ends.
             _ if segment < newest => {
                 bytes.truncate(offset.max(DATA_START as usize));

@@ -3,6 +3,7 @@
 //! A cluster repairs or hides much of what its log gets wrong. Here every read and every recovery must give exactly what the model
 //! has, and damage must cost no more than `docs/internals/wal-format.md` says.
 
+mod borrowed;
 mod damage;
 mod model;
 mod reads;

@@ -11,6 +11,7 @@ use kotoba_db_cluster::{
 };
 
 use super::{
+    borrowed::Borrowed,
     damage::Exposure,
     model::{Group, Model},
     world::{World, violation},
@@ -21,6 +22,9 @@ use crate::{
     situations::Situation,
     trace::Kind,
 };
+
+/// About the number of file operations that open a log.
+const OPENING_OPERATIONS: u64 = 16;
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +55,12 @@ impl World<'_> {
         };
         let is_proven = matches!(exit, Exit::Closed | Exit::Killed);
         let exposure = if is_proven { self.damage(&writer, &mut disk) } else { Exposure::default() };
+        if !is_proven && self.below(Topic::Down, 3) == 1 {
+            self.note(Kind::Process, format_args!("the recovery is interrupted"));
+            disk.cut_power_at(self.below(Topic::Down, OPENING_OPERATIONS));
+            drop(WalWriter::open(Borrowed(&mut disk), self.profile.options));
+            disk = disk.crash(|fates| self.below(Topic::Crash, fates as u64) as usize);
+        }
         let after = self.durable.clone().with(in_doubt);
         let expected = self.durable.0.keys().copied().filter(|group| after.0.contains_key(group)).collect();
         let (writer, found) = WalWriter::open_with(disk, self.profile.options, &expected)
@@ -72,7 +82,12 @@ impl World<'_> {
         self.index = LogIndex::of_recovery(&found, self.profile.cache_bytes);
         (self.submitted, self.serial_at_start) = (self.durable.clone(), self.serial);
         (self.pending, self.applied, self.written_after) = Default::default();
-        Ok(())
+        // What a recovery has found must be durable.
+        if exit != Exit::PowerLost && self.below(Topic::Down, 4) == 1 {
+            self.restart(Exit::PowerLost, &[])
+        } else {
+            Ok(())
+        }
     }
 
     /// The model with the reported losses, or else how the recovery differs from it.

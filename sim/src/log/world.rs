@@ -5,8 +5,11 @@ use std::{collections::BTreeMap, fmt};
 use kotoba_db_cluster::{
     raft::{BootEpoch, GroupId, Index},
     storage::wal::{
-        GroupWrite, LogId, LogIndex, MemDisk, SegmentNumber, WalOptions, WalWriter, WriteError,
-        codec::SEGMENT_BYTES_MIN, prepare_spare,
+        GroupWrite, LogId, LogIndex, MemDisk, ReadDisk as _, SegmentNumber, WalOptions, WalWriter,
+        WriteError,
+        codec::{ALIGNMENT, RECORD_HEADER_BYTES, SEGMENT_BYTES_MIN},
+        prepare_spare,
+        recovery::segment_of,
     },
 };
 
@@ -21,6 +24,8 @@ use crate::{
 
 const STEPS: u32 = 200;
 const STEP_NANOS: TrueTime = 10_000_000;
+/// Spares and the flush mark.
+const OTHER_FILES_MAX: usize = 9;
 
 /// What a run has drawn.
 pub(super) struct Profile {
@@ -188,6 +193,7 @@ impl<'r> World<'r> {
             Some(_) => disk.refuse_writes(true),
             None => {}
         }
+        let needed = self.oldest_needed_segment();
         let mut result = self.writer.write(&batch);
         self.writer.disk_mut().set_capacity(None);
         self.writer.disk_mut().refuse_writes(false);
@@ -203,6 +209,9 @@ impl<'r> World<'r> {
         };
         let in_doubt = match result {
             Ok(receipt) => {
+                if fault.is_none() && self.writer.tail().0 != tail.0 {
+                    self.check_disk_use(needed)?;
+                }
                 self.index.written(&receipt);
                 self.situations.count(Situation::WriteAnswered);
                 for write in &batch {
@@ -221,6 +230,30 @@ impl<'r> World<'r> {
         let Some((exit, situation)) = exit else { return Ok(()) };
         self.situations.count(situation);
         self.restart(exit, in_doubt)
+    }
+
+    /// The oldest segment that the next rotation may keep. A rewrite of a few live entries frees all but the last.
+    fn oldest_needed_segment(&self) -> SegmentNumber {
+        let logs =
+            || self.durable.0.keys().filter_map(|group| self.writer.durable(*group)).map(|(_, _, log)| log);
+        let live: u64 =
+            logs().map(|log| log.bytes() + (log.len() * (RECORD_HEADER_BYTES + ALIGNMENT)) as u64).sum();
+        let is_rewritten = live <= self.profile.options.rewrite_bytes_max.min(SEGMENT_BYTES_MIN / 4);
+        let oldest = logs().filter_map(|log| log.oldest_segment()).min().filter(|_| !is_rewritten);
+        oldest.unwrap_or(self.writer.tail().0)
+    }
+
+    /// A rotation keeps no segment before `needed`, unless the log is damaged.
+    fn check_disk_use(&self, needed: SegmentNumber) -> Verdict {
+        let names = self.writer.disk().list().expect("the disk has power");
+        let segments = Vec::from_iter(names.iter().filter_map(|name| segment_of(name)));
+        let is_small = segments.iter().all(|segment| *segment >= needed)
+            && names.len() <= segments.len() + OTHER_FILES_MAX;
+        verdict!(
+            is_small || self.profile.damage_permille > 0,
+            Bounds,
+            "the log needs segments from {needed} on, and keeps {names:?}"
+        )
     }
 
     /// The state machine applies entries, which may not be durable here yet.

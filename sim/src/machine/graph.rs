@@ -2,7 +2,6 @@
 
 mod operation;
 mod plain;
-mod store;
 #[cfg(test)]
 mod tests;
 
@@ -22,10 +21,9 @@ use kotoba_db_cluster::{
         snapshot,
     },
     raft::{GroupId, Index, Position, Term},
-    storage::graph_store::{GraphStore, StoreError},
+    storage::graph_store::{GraphStore, MemoryStore, StoreError},
 };
 
-use self::store::Store;
 use super::{Request, StateMachine};
 use crate::choice::Chooser;
 
@@ -35,12 +33,12 @@ const FULL_DIGEST_EVERY: u64 = 256;
 /// One group's graph and its rows.
 pub struct Graph {
     machine: GraphMachine,
-    store: Store,
+    store: MemoryStore,
 }
 
 impl Clone for Graph {
     fn clone(&self) -> Self {
-        Self { machine: self.machine.clone(), store: self.store.fork() }
+        Self { machine: self.machine.clone(), store: MemoryStore::from(self.store.view()) }
     }
 }
 
@@ -59,7 +57,7 @@ impl StateMachine for Graph {
     const DIGEST_EVERY: u64 = 1;
 
     fn create(group: GroupId, position: Position) -> Self {
-        let store = Store::default();
+        let store = MemoryStore::default();
         // Some clusters have been upgraded, others have not.
         let level = if group.0.is_multiple_of(2) { FeatureLevel::CURRENT } else { FeatureLevel::FIRST };
         let machine = sound(GraphMachine::create_at_level(&store, group, position, level));
@@ -155,15 +153,15 @@ impl StateMachine for Graph {
     }
 
     fn restore(group: GroupId, position: Position, snapshot: &Bytes) -> Result<Self, String> {
-        import(Store::default(), group, position, snapshot)
+        import(MemoryStore::default(), group, position, snapshot)
     }
 
     fn replaced(&self, group: GroupId, position: Position, snapshot: &Bytes) -> Result<Self, String> {
-        import(self.store.fork(), group, position, snapshot)
+        import(MemoryStore::from(self.store.view()), group, position, snapshot)
     }
 
     fn restarted(&self) -> Self {
-        let store = self.store.fork();
+        let store = MemoryStore::from(self.store.view());
         let machine = sound(GraphMachine::open(&store, self.machine.group()));
         Self { machine, store }
     }
@@ -197,7 +195,7 @@ impl StateMachine for Graph {
     }
 }
 
-fn import(store: Store, group: GroupId, position: Position, snapshot: &Bytes) -> Result<Graph, String> {
+fn import(store: MemoryStore, group: GroupId, position: Position, snapshot: &Bytes) -> Result<Graph, String> {
     let header =
         snapshot::import(&store, group, &mut Cursor::new(snapshot)).map_err(|error| error.to_string())?;
     if header.position.index > position.index {

@@ -178,7 +178,7 @@ impl Theme {
                 profile.limits.inflight_messages = usize::try_from(few(&[64, 3])).expect("small");
                 profile.disk.latency = Duration::from_micros(300);
                 stay_in_office(profile);
-                profile.network.closings = 500;
+                (profile.network.holds, profile.process.hints) = (50, 40);
                 profile.network.late = (few(&[50, 300]), millis(u64::from(few(&[5, 30]))));
                 profile.network.lost_answers = few(&[10, 0]);
             }

@@ -25,6 +25,8 @@ pub(crate) enum Value {
     Text(i64),
     /// A text of the [`words`] of a number.
     Words(i64),
+    /// A text that the projection leaves to the store.
+    Large,
     /// A list of one integer. Lists have no index rows.
     List(i64),
 }
@@ -43,6 +45,29 @@ impl Value {
     pub(crate) const fn key(self) -> Self {
         if let Self::Float(number) = self { Self::Integer(number) } else { self }
     }
+
+    /// Twice a number, which is whole.
+    pub(crate) const fn doubled(self) -> Option<i64> {
+        match self {
+            Self::Integer(number) | Self::Float(number) => Some(2 * number),
+            Self::Half(number) => Some(2 * number + 1),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn text(self) -> Option<String> {
+        match self {
+            Self::Text(number) => Some(number.to_string()),
+            Self::Words(number) => Some(words(number).join(" ")),
+            Self::Large => Some("x".repeat(4_200)),
+            _ => None,
+        }
+    }
+
+    /// Its place in Cypher's order: lists, texts, and then numbers.
+    pub(crate) fn rank(self) -> impl Ord + use<> {
+        (self.doubled(), self.text(), self.key())
+    }
 }
 
 impl fmt::Display for Value {
@@ -51,8 +76,9 @@ impl fmt::Display for Value {
             Self::Integer(number) => write!(f, "{number}"),
             Self::Float(number) => write!(f, "{number}.0"),
             Self::Half(number) => write!(f, "{number}.5"),
-            Self::Words(number) => write!(f, "'{}'", words(*number).join(" ")),
-            Self::Text(number) => write!(f, "'{number}'"),
+            Self::Text(_) | Self::Words(_) | Self::Large => {
+                write!(f, "'{}'", self.text().unwrap_or_default())
+            }
             Self::List(number) => write!(f, "[{number}]"),
         }
     }

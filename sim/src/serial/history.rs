@@ -4,8 +4,9 @@ use std::{fmt, ops::RangeInclusive};
 
 use super::{
     graph::{Constraint, Id},
+    output::Output,
     single::SingleWrite,
-    statement::{Output, Statement},
+    statement::Statement,
 };
 use crate::history::TrueTime;
 
@@ -17,6 +18,8 @@ pub(crate) struct History {
     pub(crate) operations: Vec<Operation>,
     pub(crate) observations: Vec<Observation>,
     pub(crate) constraints: Vec<Lifetime>,
+    /// Where a read may rely on a constraint.
+    pub(crate) relied_on: Vec<(Constraint, Position)>,
 }
 
 /// A place in the serial order. A snapshot precedes the commits at its timestamp, whose order among themselves is open.
@@ -33,6 +36,10 @@ impl Position {
 
     pub(crate) const fn commit(commit_ts: u64) -> Self {
         Self(2 * commit_ts + 1)
+    }
+
+    pub(crate) const fn next(self) -> Self {
+        Self(self.0 + 1)
     }
 
     pub(crate) const fn previous(self) -> Self {

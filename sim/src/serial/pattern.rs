@@ -22,6 +22,43 @@ pub(crate) enum Selector {
     AnyOf(Name, Name, Vec<Value>),
     /// A label scan with a filter that can be pushed down: the id's remainder by 2.
     Parity(Name, Id),
+    /// A range of an index.
+    Within(Name, Name, Bounds),
+}
+
+/// A condition on a property that a sorted index can serve.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Bounds {
+    AtLeast(i64),
+    Between(i64, i64),
+    /// Texts that begin with a digit.
+    Prefix(i64),
+}
+
+impl Bounds {
+    fn cypher(self, variable: &str, name: Name) -> String {
+        match self {
+            Self::AtLeast(low) => format!("WHERE {variable}.{name} >= {low}"),
+            Self::Between(low, high) => format!("WHERE {low} <= {variable}.{name} <= {high}"),
+            Self::Prefix(digit) => format!("WHERE {variable}.{name} STARTS WITH '{digit}'"),
+        }
+    }
+
+    fn admit(self, entity: &Entity, name: Name) -> bool {
+        entity.properties.get(name).is_some_and(|value| match self {
+            Self::AtLeast(low) => value.doubled() >= Some(2 * low),
+            Self::Between(low, high) => (Some(2 * low)..=Some(2 * high)).contains(&value.doubled()),
+            Self::Prefix(digit) => value.text().is_some_and(|text| text.starts_with(&digit.to_string())),
+        })
+    }
+
+    /// A value within them.
+    pub(crate) const fn example(self) -> Value {
+        match self {
+            Self::AtLeast(low) | Self::Between(low, _) => Value::Integer(low),
+            Self::Prefix(digit) => Value::Text(digit),
+        }
+    }
 }
 
 impl Selector {
@@ -42,6 +79,7 @@ impl Selector {
                 )
             }
             Self::Parity(label, remainder) => format!("MATCH ({n}:{label}) WHERE {n}.id % 2 = {remainder}"),
+            Self::Within(label, name, bounds) => format!("MATCH ({n}:{label}) {}", bounds.cypher(n, name)),
         }
     }
 
@@ -56,6 +94,9 @@ impl Selector {
             }
             Self::Parity(label, remainder) => {
                 like(Entity::labelled(label)).filter(|id| id % 2 == *remainder).collect()
+            }
+            Self::Within(label, name, bounds) => {
+                like(Entity::labelled(label)).filter(|id| bounds.admit(&graph.entities[id], name)).collect()
             }
         }
     }
@@ -131,9 +172,12 @@ pub(crate) enum Pattern {
     Neighbours(Selector, Hop, Entity),
     /// The ends of paths of one or two relationships.
     Paths(Selector, Hop),
+    /// The relationships between known nodes.
+    Between(Selector, Hop, Selector),
     RelationshipScan(Hop),
     /// By type and value.
     RelationshipSeek(Entity),
+    RelationshipsWithin(Name, Name, Bounds),
     RelationshipElements(Vec<Element>),
     RelationshipNumericIds(Vec<(Id, i64)>),
 }
@@ -156,6 +200,12 @@ impl Pattern {
                 format!("{} MATCH (n){}(t{like})", from.cypher("n"), hop.cypher("", ""))
             }
             Self::Paths(from, hop) => format!("{} MATCH (n){}(t)", from.cypher("n"), hop.cypher("", "*1..2")),
+            Self::Between(from, hop, to) => {
+                format!("{} {} MATCH (n){}(m)", from.cypher("n"), to.cypher("m"), hop.cypher("t", ""))
+            }
+            Self::RelationshipsWithin(kind, name, bounds) => {
+                format!("MATCH ()-[t:{kind}]->() {}", bounds.cypher("t", name))
+            }
             Self::RelationshipScan(hop) => format!("MATCH (){}()", hop.cypher("t", "")),
             Self::RelationshipSeek(like) => format!("MATCH ()-[t{like}]->()"),
             Self::RelationshipElements(elements) => by_element_id("()-[t]->()", "t", elements),
@@ -164,7 +214,7 @@ impl Pattern {
     }
 
     pub(crate) const fn has_start(&self) -> bool {
-        matches!(self, Self::Relationships(..) | Self::Neighbours(..) | Self::Paths(..))
+        matches!(self, Self::Relationships(..) | Self::Neighbours(..) | Self::Paths(..) | Self::Between(..))
     }
 
     pub(crate) fn find(&self, graph: &Graph) -> Vec<Binding> {
@@ -188,6 +238,13 @@ impl Pattern {
                 let further = hop.follow(graph, node).filter(|(second, _)| *second != first);
                 further.map(|(_, end)| end).chain([node]).collect()
             }),
+            Self::Between(from, hop, to) => traverse(from, hop, &|relationship, node| {
+                to.find(graph).into_iter().filter(|end| *end == node).map(|_| relationship).collect()
+            }),
+            Self::RelationshipsWithin(kind, name, bounds) => {
+                let typed = Self::RelationshipSeek(Entity::labelled(kind)).find(graph).into_iter();
+                typed.filter(|binding| bounds.admit(&graph.entities[&binding.target], name)).collect()
+            }
             Self::RelationshipScan(hop) => {
                 graph.nodes().flat_map(|node| hop.follow(graph, node.id())).map(|(id, _)| alone(id)).collect()
             }

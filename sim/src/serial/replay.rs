@@ -30,6 +30,7 @@ pub(crate) fn check(history: &History) -> Verdict {
     let mut open: Vec<_> =
         history.observations.iter().map(|it| (it, window(it, &history.operations))).collect();
     let positions = history.operations.iter().flat_map(|it| [it.position, *it.positions().end()]);
+    let positions = positions.chain(history.relied_on.iter().map(|(_, position)| *position));
     let positions: BTreeSet<_> = positions.chain(open.iter().map(|(_, window)| *window.start())).collect();
     let mut candidates = BTreeSet::from([Candidate::default()]);
     for position in positions {
@@ -115,7 +116,7 @@ fn enforcement(history: &History) -> Vec<(Constraint, Range<Position>)> {
         let first = later.map(|it| it.position).min()?;
         Some((life.constraint, first..first_unfinished(&history.operations, life.drop_requested)))
     });
-    ranges.collect()
+    ranges.chain(history.relied_on.iter().map(|&(constraint, at)| (constraint, at..at.next()))).collect()
 }
 
 /// The constraints that may be enforced during a call.

@@ -65,9 +65,10 @@ impl Search {
                 nearest("CALL db.index.vector.queryRelationships(", kind, "relationship")
             }
             SearchIndex::NodeTexts(label) => format!(
-                "CALL db.index.fulltext.queryNodes('texts{label}', {}, {{limit: {count}}}) YIELD node AS t, score \
+                "CALL db.index.fulltext.queryNodes('texts{label}', {}{}) YIELD node AS t, score \
                  RETURN toInteger(score * {SCORE_PARTS})",
-                Value::Words(words)
+                Value::Words(words),
+                if count == ALL { String::new() } else { format!(", {{limit: {count}}}") }
             ),
         };
         format!("{call}{}", if count == ALL { ", t" } else { "" })

@@ -4,14 +4,17 @@ use std::collections::BTreeSet;
 
 use super::{
     graph::{Entity, Graph, ID, Id, Name, Value, WRITER, join},
+    output::Output,
     pattern::{Binding, Direction, Hop, Pattern, Selector},
     search::Search,
 };
 
 /// The parameter that names the operation which a statement belongs to.
 pub(crate) const OPERATION: &str = "op";
-/// A last column with the numeric id of the entity before it. The reference graph has no such ids.
+/// A last column with the numeric id of the entity before it.
 pub(crate) const NUMERIC_ID: &str = "numeric";
+/// The parameter of [`Change::Assign`].
+pub(super) const ASSIGNED: &str = "assigned";
 const COUNTER: Name = "c";
 
 #[derive(Clone, Debug)]
@@ -32,6 +35,14 @@ pub(crate) enum Projection {
     Count,
     /// A count that ends the read early.
     CountUpTo(usize),
+    /// The first values of a property in their order.
+    First {
+        name: Name,
+        descends: bool,
+        limit: usize,
+    },
+    /// The number of a node's relationships.
+    Degree,
 }
 
 /// Of the entities that a pattern finds, a write takes those with the lowest ids, up to a limit.
@@ -69,18 +80,11 @@ pub(crate) enum Write {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Change {
     Set(Name, Option<Value>),
+    /// It names no writer, and so may change nothing. Its name and value are a parameter, which a read set cannot take from the text.
+    Assign(Name, Value),
     Increment,
     AddLabel(Name),
     RemoveLabel(Name),
-}
-
-/// What a client sees of a statement.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Output {
-    /// Sorted.
-    pub(crate) rows: Vec<String>,
-    /// Entities created, less those deleted.
-    pub(crate) growth: i64,
 }
 
 /// A statement deletes a node that has relationships, so its transaction must not commit.
@@ -90,6 +94,7 @@ pub(crate) struct StillConnected;
 impl Change {
     fn cypher(self) -> String {
         let clause = match self {
+            Self::Assign(..) => return format!(" SET t += ${ASSIGNED}"),
             Self::Set(name, Some(value)) => format!("SET t.{name} = {value}"),
             Self::Set(name, None) => format!("REMOVE t.{name}"),
             Self::Increment => format!("SET t.{COUNTER} = coalesce(t.{COUNTER}, 0) + 1"),
@@ -101,6 +106,7 @@ impl Change {
 
     pub(crate) fn apply(self, entity: &mut Entity, writer: Id) {
         match self {
+            Self::Assign(name, value) => return entity.set(name, Some(value)),
             Self::Set(name, value) => entity.set(name, value),
             Self::Increment => match entity.properties.entry(COUNTER).or_insert(Value::Integer(0)) {
                 Value::Integer(count) => *count += 1,
@@ -114,6 +120,11 @@ impl Change {
 }
 
 impl Statement {
+    /// Whether its transaction must end with it: the reference graph cannot go on with the relationships of a deleted node.
+    pub(crate) const fn is_last(&self) -> bool {
+        matches!(self, Self::Write(Write::Delete { detaches: false, .. }, _))
+    }
+
     pub(crate) fn cypher(&self) -> String {
         match self {
             Self::Read(pattern, projection) => {
@@ -124,6 +135,11 @@ impl Statement {
                     Projection::Property(name) => format!("RETURN {start}t.{name}"),
                     Projection::Count => "RETURN count(*)".to_owned(),
                     Projection::CountUpTo(limit) => format!("WITH t LIMIT {limit} RETURN count(*)"),
+                    Projection::First { name, descends, limit } => {
+                        let order = if *descends { " DESC" } else { "" };
+                        format!("RETURN t.{name} ORDER BY t.{name}{order} LIMIT {limit}")
+                    }
+                    Projection::Degree => format!("RETURN {start}t.id, COUNT {{ (t)--() }}"),
                 };
                 format!("{} {end}", pattern.cypher())
             }
@@ -170,6 +186,21 @@ impl Projection {
             }
             Self::Count => vec![bindings.len().to_string()],
             Self::CountUpTo(limit) => vec![bindings.len().min(limit).to_string()],
+            Self::First { name, descends, limit } => {
+                let value = |binding: &Binding| graph.entities[&binding.target].properties.get(name).copied();
+                let mut values = Vec::from_iter(bindings.iter().map(value));
+                values.sort_by_key(|value| (value.is_none(), value.map(Value::rank)));
+                if descends {
+                    values.reverse();
+                }
+                let text =
+                    |value: Option<Value>| value.map_or("null".into(), |value| value.key().to_string());
+                values.into_iter().take(limit).map(text).collect()
+            }
+            Self::Degree => {
+                let any = Hop { direction: Direction::Both, types: Vec::new() };
+                each(&|node| format!("{}, {}", node.id(), any.follow(graph, node.id()).count()))
+            }
         }
     }
 }

@@ -3,10 +3,11 @@
 use super::{
     graph::{Constraint, Entity, ID, Id, Value},
     history::{Action, Ending, Fact, History, Lifetime, Observation, Operation, Position, Step},
+    output::Output,
     pattern::{Element, Pattern, Selector},
     replay,
     single::SingleWrite,
-    statement::{Change, Output, Projection, Statement, Write},
+    statement::{Change, Projection, Statement, Write},
 };
 use crate::check::Check;
 

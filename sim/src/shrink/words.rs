@@ -88,7 +88,6 @@ fn choice_in_words(choice: &Choice, hosts: u32) -> String {
         Topic::ReadMode => format!("client {of}: its read may rest on a lease"),
         Topic::Tear => format!("host {of}: killed inside a write ({number})"),
         Topic::Promised => format!("host {of}: restarts within what it promised ({number})"),
-        Topic::Closed => format!("a connection is closed {} ({number})", way()),
         Topic::Silent => format!("host {of}: ends while a group that it leads hibernates ({number})"),
         Topic::Memory => format!("memory reservations are refused ({number})"),
         Topic::Listed => format!("host {of}: what is listed of nodes ({number})"),

@@ -1,24 +1,19 @@
 //! Targeted faults at critical points: during a write that holds a term and its entries or starts a segment, within a lease promise, and
-//! ahead of a reply in flight.
+//! when a group hibernates.
 
 use kotoba_db_cluster::{
-    host::engine::Content,
-    raft::{AppendOutcome, Body, GroupId, Index, LeaseKind, ReplicaId},
+    raft::{GroupId, LeaseKind},
     storage::wal::{
         GroupWrite, MemDisk, WalWriter,
         codec::{BATCH_HEADER_BYTES, MIRROR_BYTES, RECORD_HEADER_BYTES, aligned},
     },
 };
 
-use super::{World, event::Event, network::nanos, packet::Packet};
-use crate::{
-    choice::Topic, faults, history::TrueTime, machine::StateMachine, situations::Situation, trace::Kind,
-};
+use super::{World, event::Event, network::nanos};
+use crate::{choice::Topic, faults, history::TrueTime, machine::StateMachine, situations::Situation};
 
 /// How long clients stay idle after the leader of a hibernating group is lost.
 const QUIET_NANOS: TrueTime = 5_000_000_000;
-/// Chance that the acknowledgement of lost entries is delivered again.
-const REPEATED: u32 = 700;
 /// Voters that are restarted together are back within this time of each other.
 const BACK_WITHIN: TrueTime = 10_000_000;
 
@@ -84,67 +79,6 @@ impl<M: StateMachine> World<M> {
         self.count_harm(at);
         self.wipe(at);
     }
-
-    /// May delay a rejection until after its connection is reported as closed. Returns the delay.
-    pub(super) fn close_ahead(&mut self, (from, to): (usize, usize), packet: &Packet) -> TrueTime {
-        let link = self.network.number(from, to);
-        let chance = if packet.refuses() { self.profile.network.closings } else { 0 };
-        // One connection is not closed again at once.
-        let pause = nanos(self.profile.heartbeat);
-        let is_new = self.closed.get(&link).is_none_or(|closed| self.now - closed > pause);
-        if !is_new || !self.choices.chance(Topic::Closed, link, chance) {
-            return 0;
-        }
-        self.closed.insert(link, self.now);
-        let later = 1 + self.choices.below(Topic::Closed, link, nanos(self.profile.heartbeat));
-        let closed = self.choices.below(Topic::Closed, link, later);
-        self.situations.count(Situation::ClosedAhead);
-        self.agenda.plan(self.now + closed, Event::Hint { host: to, about: self.hosts[from].peer });
-        later
-    }
-
-    /// If the reply that a leader just handled revealed a loss, redelivers the follower's last earlier acknowledgement.
-    pub(super) fn repeat_if_lost(
-        &mut self,
-        (from, to): (usize, usize),
-        group: GroupId,
-        (follower, counted_before): (ReplicaId, Index),
-        answer: Option<Packet>,
-        sent: TrueTime,
-    ) {
-        let Some(answer) = answer else { return };
-        let counted = self.counted(to, group, follower);
-        if counted >= Some(counted_before) {
-            if let Content::Message(message, _) = &answer.content
-                && matches!(&message.message.body, Body::AppendReply(reply) if matches!(reply.outcome, AppendOutcome::Accepted(_)))
-            {
-                self.acknowledged.insert((group, follower), (sent, answer));
-            }
-            return;
-        }
-        let Some((sent, packet)) = self.acknowledged.remove(&(group, follower)) else { return };
-        let link = self.network.number(from, to);
-        if self.profile.network.duplication > 0 && self.choices.chance(Topic::Replay, link, REPEATED) {
-            let wait = 1 + self.choices.below(Topic::Replay, link, nanos(self.profile.heartbeat));
-            let peer = self.hosts[to].peer;
-            self.network.keep(from, to);
-            self.agenda.plan(self.now + wait, Event::Deliver { from, to, peer, sent, packet });
-        }
-    }
-
-    /// May repeatedly report a connection as closed, while the follower's replies are lost and the leader's windows are full.
-    pub(super) fn close_under_load(&mut self, (from, to): (usize, usize), length: TrueTime) {
-        let link = self.network.number(from, to);
-        if !self.choices.chance(Topic::Closed, link, self.profile.network.closings) {
-            return;
-        }
-        self.situations.count(Situation::ClosedUnderLoad);
-        self.say(Kind::Fault, Some(to), || "is told that a connection is closed".to_owned());
-        for _ in 0..=self.choices.below(Topic::Closed, link, 4) {
-            let wait = self.choices.below(Topic::Closed, link, 2 * length);
-            self.agenda.plan(self.now + wait, Event::Hint { host: to, about: self.hosts[from].peer });
-        }
-    }
 }
 
 /// The number of disk operations for these writes, and the situation to count if the process is killed during them.
@@ -166,7 +100,7 @@ pub(super) fn mirrored_bytes(writes: &[GroupWrite]) -> u64 {
 }
 
 /// About as many bytes as these writes take up in a segment.
-pub(super) fn bytes_of(writes: &[GroupWrite]) -> u64 {
+fn bytes_of(writes: &[GroupWrite]) -> u64 {
     let entries = writes.iter().flat_map(|write| &write.entries);
     let records: usize = entries.map(|entry| aligned(RECORD_HEADER_BYTES + entry.payload.len())).sum();
     (BATCH_HEADER_BYTES + records + 2 * writes.len() * RECORD_HEADER_BYTES) as u64 + mirrored_bytes(writes)

@@ -74,7 +74,12 @@ impl<M: StateMachine> Clients<M> {
 
     /// Whether a request's client still wants its answer.
     pub(crate) fn is_waiting(&self, asker: Asker) -> bool {
-        self.clients[asker.client as usize].asking.contains_key(&asker.serial)
+        self.operation(asker).is_some()
+    }
+
+    /// The operation of a request whose client still waits.
+    pub(crate) fn operation(&self, asker: Asker) -> Option<&M::Operation> {
+        Some(&self.clients[asker.client as usize].asking.get(&asker.serial)?.operation)
     }
 
     /// Whether no request is pending.

@@ -159,7 +159,6 @@ impl<M: StateMachine> World<M> {
         let LostAnswers { group, follower, leader, length, killed_after } = lost;
         self.situations.count(Situation::AnswersLost);
         self.say(Kind::Fault, Some(follower), || format!("{group}: its answers are lost"));
-        self.close_under_load((follower, leader), length);
         self.set_link(follower, leader, LinkState::Cut);
         self.agenda.plan(self.now + length, Event::Reconnect { from: follower, to: leader });
         if let Some(wait) = killed_after {

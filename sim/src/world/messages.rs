@@ -155,7 +155,7 @@ impl<M: StateMachine> World<M> {
             }
             Fate::Held => self.network.hold((from, to), packet),
             Fate::Arrives(first, again) => {
-                let first = first + self.overdue(&packet) + self.close_ahead((from, to), &packet);
+                let first = first + self.overdue(&packet);
                 if let Some(again) = again {
                     self.situations.count(Situation::MessageRepeated);
                     let packet = packet.clone();
@@ -211,14 +211,10 @@ impl<M: StateMachine> World<M> {
                 let said = message.from;
                 let answers = matches!(message.body, Body::AppendReply(_));
                 let counted = answers.then(|| self.counted(to, group, said)).flatten();
-                let repeats = counted.is_some() && self.profile.disk.damage > 0;
-                let again =
-                    repeats.then(|| Packet { from: envelope.from, content: envelope.content.clone() });
                 self.call(to, |engine, _| engine.receive(envelope));
                 self.check_heard(to, group, hearing);
                 if let Some(counted) = counted {
                     self.check_losses(to, group, (said, counted), sent);
-                    self.repeat_if_lost((from, to), group, (said, counted), again, sent);
                 }
                 self.check_group(to, group);
                 if aimed {

@@ -125,8 +125,6 @@ pub struct World<M: StateMachine> {
     steps: u64,
     /// The latest instant, and the work done in it.
     instant_work: (TrueTime, u64),
-    /// Bytes of logs that audits have copied.
-    forked_bytes: u64,
     /// Short runs and benchmarks have none.
     has_drills: bool,
     held: Vec<held::Held>,
@@ -148,10 +146,6 @@ pub struct World<M: StateMachine> {
     unlisted: HashSet<(GroupId, ReplicaId)>,
     /// Replicas that hibernate under a former leader, and since when.
     orphans: HashMap<(usize, GroupId), TrueTime>,
-    /// When each connection was last reported as closed ahead of its messages.
-    closed: HashMap<u32, TrueTime>,
-    /// Each replica's last acknowledgement and its send time, in runs where disks lose data.
-    acknowledged: HashMap<(GroupId, ReplicaId), (TrueTime, packet::Packet)>,
     /// Replicas whose disks have lost acknowledged data.
     forgetful: HashSet<(GroupId, ReplicaId)>,
     genesis: BTreeMap<GroupId, Configuration>,
@@ -195,14 +189,14 @@ impl<M: StateMachine> World<M> {
         let mut profile = Profile::of(&mut choices, setup);
         let hosting = if M::HOST_FAULTS { Hosting::draw(&mut choices, &mut profile) } else { Hosting::PLAIN };
         if setup.scale != Scale::Benchmark {
-            profile.network.holds = choices.one_of(Topic::Core, 3, &[0, 0, 10, 50]);
+            profile.network.holds =
+                profile.network.holds.max(choices.one_of(Topic::Core, 3, &[0, 0, 10, 50]));
         }
         let spare = if profile.administration.resizes > 0 { 2 } else { 0 };
         let mut world = Self {
             now: 0,
             steps: 0,
             instant_work: (0, 0),
-            forked_bytes: 0,
             has_drills: setup.scale == Scale::Drawn,
             held: Vec::new(),
             agenda: Agenda::default(),
@@ -217,8 +211,6 @@ impl<M: StateMachine> World<M> {
             places: BTreeMap::new(),
             unlisted: HashSet::default(),
             orphans: HashMap::default(),
-            closed: HashMap::default(),
-            acknowledged: HashMap::default(),
             forgetful: HashSet::default(),
             genesis: BTreeMap::new(),
             wanted: BTreeMap::new(),

@@ -15,6 +15,7 @@ use kotoba_db_cluster::{
         ConfigurationChange, GroupId, Index, Input, Instant, Limbo, Position, ReadId, ReadMode, Refusal,
         ReplicaId, RoleKind,
     },
+    storage::wal::EntryKind,
 };
 
 use super::{World, host::Asker};
@@ -68,6 +69,8 @@ enum Stage {
         index: Index,
         inherited: Option<Index>,
     },
+    /// A read under an inherited lease depends on an entry that may be committed, so it must be refused.
+    Conflicting,
     Promotion(ReplicaId),
 }
 
@@ -189,7 +192,7 @@ impl<M: StateMachine> World<M> {
         answer: Option<(Index, Option<Limbo>)>,
     ) {
         self.note(at, group, |answers| answers.has_read(group, read));
-        let process = self.process(at);
+        let process = self.hosts[at].process.as_mut().expect("it runs");
         let tickets = &mut process.tickets;
         let Some(((id, committed), (index, limbo))) = tickets.reads.remove(&(group, read)).zip(answer) else {
             return;
@@ -197,6 +200,16 @@ impl<M: StateMachine> World<M> {
         if let Some(ticket) = tickets.open.get_mut(&id) {
             ticket.stage = Stage::Confirmed { index, inherited: limbo.map(|_| committed) };
             tickets.confirmed.insert((group, index, id));
+            if let Some(Limbo { first, last }) = limbo
+                && let Some(read) = ticket.asker.and_then(|asker| self.clients.operation(asker))
+                && let Ok(entries) = process.engine.log().entries(group, first, last, u64::MAX)
+                && entries
+                    .iter()
+                    .any(|entry| entry.kind == EntryKind::Normal && M::touches(&entry.payload, read))
+            {
+                tickets.confirmed.remove(&(group, index, id));
+                ticket.stage = Stage::Conflicting;
+            }
         }
         if process.node().replica(group).is_some_and(|replica| replica.role().role != RoleKind::Leader) {
             self.situations.count(Situation::ReadAtFollower);
@@ -216,6 +229,11 @@ impl<M: StateMachine> World<M> {
         };
         let mut answer = result.ok().and_then(|Response { index, value }| Some((index, value?)));
         let Some(asker) = ticket.asker else { return };
+        if matches!(ticket.stage, Stage::Conflicting) && answer.is_some() {
+            let what =
+                format!("{}: a read under an inherited lease ignores a conflicting entry", ticket.group);
+            return self.fail(Check::ReadIndex, what);
+        }
         if let Stage::Confirmed { index, inherited } = ticket.stage {
             if let Some((served, _)) = &mut answer {
                 if *served < index {
@@ -249,7 +267,7 @@ impl<M: StateMachine> World<M> {
             Stage::Promotion(voter) => {
                 process.node().replica(group).is_some_and(|own| own.configuration().is_voter(voter))
             }
-            Stage::Submitted | Stage::Confirmed { .. } => false,
+            Stage::Submitted | Stage::Confirmed { .. } | Stage::Conflicting => false,
         };
         if !is_done {
             self.fail(
@@ -282,7 +300,7 @@ impl<M: StateMachine> World<M> {
             }
             Stage::Confirmed { index, .. } => tickets.confirmed.remove(&(group, index, id)),
             Stage::Submitted => result.is_err(),
-            Stage::Promotion(_) => true,
+            Stage::Promotion(_) | Stage::Conflicting => true,
         };
         if !is_right {
             self.fail(

@@ -2,7 +2,7 @@
 
 use kotoba_db_cluster::{
     host::engine::Content,
-    raft::{AppendOutcome, Body, PeerId},
+    raft::{Body, PeerId},
     storage::wal::Payload,
 };
 
@@ -17,13 +17,6 @@ impl Packet {
     /// Whether it carries a `TimeoutNow`.
     pub(crate) fn is_wish(&self) -> bool {
         matches!(&self.content, Content::Message(message, _) if matches!(message.message.body, Body::TimeoutNow(_)))
-    }
-
-    /// Whether it carries a rejection of entries.
-    pub(crate) fn refuses(&self) -> bool {
-        let Content::Message(message, _) = &self.content else { return false };
-        matches!(&message.message.body, Body::AppendReply(reply)
-            if matches!(reply.outcome, AppendOutcome::Rejected { prev, hint } if hint.index <= prev))
     }
 
     /// Whether it carries entries or a snapshot chunk.

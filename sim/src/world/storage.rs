@@ -79,9 +79,6 @@ impl<M: StateMachine> World<M> {
         if process.batch != number {
             return;
         }
-        self.audit_batch(at);
-        let host = &mut self.hosts[at];
-        let process = host.process.as_mut().expect("it still runs");
         // Done already, by a disk that was healed.
         let Some(Submission { writes, tokens }) = process.writing.take() else { return };
         let (segment, offset) = process.storage.log.writer.tail();

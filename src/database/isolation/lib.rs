@@ -9,7 +9,7 @@
 //! | `weak_reads` | closing rounds, and the snapshot of a session or eventual read |
 //! | `read_set`, `write_set` | what was read and its validation; the buffered writes |
 //! | `access`, `graph` | the access paths, and the query engine's view of them |
-//! | `projection` | snapshots of the projection, and a writer's fork of one |
+//! | `projection` | snapshots of the projection, their fences, and a writer's fork of one |
 //! | `reader` | repeats read requests until no lock blocks them |
 //! | `constraints` | the schema catalogue, its online changes, and the check of a write set |
 //! | `commit` | encodes the write set, and chooses the protocol |

@@ -7,10 +7,10 @@ use futures_util::future::{BoxFuture, try_join_all};
 use kotoba_base::limits::LABEL_BYTES_MAX;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{
-    Block, Cid, RequestId,
+    Block, Cid, Generation, RequestId,
     commit::Preamble,
     import::{BATCH_BLOCKS_MAX, BATCH_BYTES_MAX, BLOCK_BYTES_MAX, ImportEntry},
-    read::target::UNDECIDED,
+    read::target::{TargetCheck, TargetState, UNDECIDED},
     single::check_marks,
 };
 use kotoba_node::writes::Session;
@@ -34,7 +34,13 @@ struct PartitionBatch {
 struct Target {
     partition: PartitionId,
     node: Cid,
-    generation: u64,
+    generation: Generation,
+}
+
+impl Target {
+    const fn check(self, known: Timestamp) -> TargetCheck {
+        TargetCheck { generation: self.generation, known }
+    }
 }
 
 impl TransactionManager {
@@ -84,10 +90,10 @@ impl TransactionManager {
                     Ok(Outcome::Imported(created, timestamp)) => {
                         response.created += created;
                         self.database().learn_timestamp(timestamp);
-                        // The check above has seen the locks of all deletions up to `known`, but a retry must not rely on it.
-                        if created > 0 && timestamp.stride_start() != known.stride_start() {
-                            unconfirmed.extend(batch.targets.into_iter().map(|target| (target, timestamp)));
-                        }
+                        let rechecked = batch.targets.into_iter().filter(|target| {
+                            created > 0 && target.check(known).needs_recheck_of_import(timestamp)
+                        });
+                        unconfirmed.extend(rechecked.map(|target| (target, timestamp)));
                     }
                     Ok(Outcome::Unfinished) => {
                         return Err(ClusterError::Unavailable(
@@ -98,28 +104,34 @@ impl TransactionManager {
                     Ok(_) | Err(_) => response.refused.extend(batch.positions),
                 }
             }
-            self.confirm_targets(unconfirmed).await.map(|()| response)
+            self.confirm_targets(unconfirmed, known).await.map(|()| response)
         })
     }
 
     /// Fails if a transaction has deleted a target without seeing its edge.
-    async fn confirm_targets(&self, edges: Vec<(Target, Timestamp)>) -> Result<(), ClusterError> {
+    async fn confirm_targets(
+        &self,
+        edges: Vec<(Target, Timestamp)>,
+        known: Timestamp,
+    ) -> Result<(), ClusterError> {
         let found = self.generations(edges.clone()).await?;
-        match edges.iter().zip(found).find(|((target, _), found)| *found > target.generation) {
-            None => Ok(()),
-            Some(((target, _), found)) if found == UNDECIDED.0 => Err(ClusterError::new(
-                ErrorCode::UnknownOutcome,
-                format!("{} is locked by a transaction", target.node),
-            )),
-            Some(((target, _), _)) => Err(ClusterError::new(
-                ErrorCode::EndpointMissing,
-                format!("the edge's target {} is deleted", target.node),
-            )),
-        }
+        edges.iter().zip(found).try_for_each(|((target, _), found)| {
+            match target.check(known).recheck(found) {
+                TargetState::Live => Ok(()),
+                TargetState::Undecided => Err(ClusterError::new(
+                    ErrorCode::UnknownOutcome,
+                    format!("{} is locked by a transaction", target.node),
+                )),
+                TargetState::Deleted => Err(ClusterError::new(
+                    ErrorCode::EndpointMissing,
+                    format!("the edge's target {} is deleted", target.node),
+                )),
+            }
+        })
     }
 
     /// The [generation](kotoba_graph::read::target::target_generation_at) of each target, with one request to each partition.
-    async fn generations(&self, targets: Vec<(Target, Timestamp)>) -> Result<Vec<u64>, ClusterError> {
+    async fn generations(&self, targets: Vec<(Target, Timestamp)>) -> Result<Vec<Generation>, ClusterError> {
         let mut by_partition = BTreeMap::<PartitionId, Vec<(Cid, u64)>>::new();
         targets.iter().for_each(|(target, at)| {
             by_partition.entry(target.partition).or_default().push((target.node, at.0));
@@ -133,7 +145,7 @@ impl TransactionManager {
             BTreeMap::from_iter(try_join_all(Vec::from_iter(by_partition.into_iter().map(ask))).await?);
         let generation = |(target, at): (Target, Timestamp)| {
             let (nodes, found) = &answers[&target.partition];
-            found[nodes.partition_point(|node| *node < (target.node, at.0))]
+            Generation(found[nodes.partition_point(|node| *node < (target.node, at.0))])
         };
         Ok(targets.into_iter().map(generation).collect())
     }
@@ -167,7 +179,7 @@ fn split(blocks: &[Bytes], partitions: u32) -> Result<BTreeMap<PartitionId, Part
                 let target = Target {
                     partition: partition_of(edge.target),
                     node: edge.target,
-                    generation: edge.target_generation.0,
+                    generation: edge.target_generation,
                 };
                 (edge.source, Some(target), edge.properties, marks)
             }

@@ -27,7 +27,7 @@ use madsim::task::NodeId;
 use crate::{
     atlas::InForce,
     check::{
-        Check, Verdict, Violation, commit_durability, durability,
+        Check, Verdict, Violation, commit_durability,
         hearing::{Hearing, SentMessages},
         log_matching::LogMatching,
         monotonicity::Marks,
@@ -339,7 +339,7 @@ impl AuditState {
         let host = host(machine);
         let watched = self.of(machine);
         let mut found = recovery.clone();
-        durability::ignore_damaged_payloads(&mut found);
+        super::log_image::ignore_damaged_payloads(&mut found);
         let verdict = watched.explains(host, &found);
         watched.audit.log_id = recovery.log_id.0;
         watched.audit.is_restarting = true;

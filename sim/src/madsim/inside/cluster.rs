@@ -25,7 +25,7 @@ use super::{
     host::Ears,
     profile::Profile,
     regions::Region,
-    store::{AuditedStore, BufferedStore, RedbStore, StoreDamage},
+    store::{AuditedStore, FileStore, StoreDamage},
     stream::Stream,
     transactions::leftovers::Stores,
     wire::Wires,
@@ -39,7 +39,6 @@ const REPLACED: &str = "damaged-disk-replaced";
 pub(super) const DATA: &str = "/data";
 const SEGMENT_BYTES: u64 = 4 << 20;
 const SHRUNK_SEGMENT_BYTES: u64 = 64 << 10;
-const STORE_CACHE_BYTES: usize = 4 << 20;
 /// How often a node's health and load are sampled. Shorter than the detector's tick, so that no verdict is missed.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 const WATCH_INTERVAL: Duration = Duration::from_millis(5);
@@ -532,11 +531,11 @@ async fn sample(plan: &Plan, node: &KotobaCluster) {
     }
 }
 
-pub(super) fn open_store() -> Result<RedbStore, StoreError> {
-    RedbStore::open(&Path::new(DATA).join("graph"), STORE_CACHE_BYTES)
+pub(super) fn open_store() -> Result<FileStore, StoreError> {
+    FileStore::open(&Path::new(DATA).join("graph"))
 }
 
-async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), ClusterError> {
+async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<FileStore>>), ClusterError> {
     let partition_count = usize::try_from(plan.profile.shared.groups).expect("few");
     let failure_rate = plan.profile.shared.network.failure_rate();
     let is_upgraded = lock(&plan.upgraded).contains(&plan.number);
@@ -577,13 +576,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
     let store = store.map_err(|error| ClusterError::Unavailable(error.to_string()))?;
     let shown = plan.profile.transactions.then(|| plan.stores.show(format!("n{}", plan.number), &store));
     let flush_every = plan.small.and_then(|small| small.flush_every);
-    node.add_database(BufferedStore::new(AuditedStore::new(
-        store,
-        plan.auditor.clone(),
-        &plan.profile,
-        flush_every,
-    )))
-    .await?;
+    node.add_database(AuditedStore::new(store, plan.auditor.clone(), &plan.profile, flush_every)).await?;
     node.start(plan.address).await?;
     Ok((node, shown))
 }

@@ -30,7 +30,7 @@ use super::{
     wire::Wires,
 };
 use crate::{
-    check::{Check, Violation, durability},
+    check::{Check, Violation},
     choice::Topic,
     madsim::outcome::Failure,
 };
@@ -621,7 +621,7 @@ impl Drills {
 /// Where the commands among the last entries of a stopped node are.
 fn recent_commands(machine: &Machine) -> Vec<(GroupId, PlannedRead)> {
     let image = simulator::<Disks>().log_image(machine.id, |_| true);
-    let in_place = WalOptions { rewrite_bytes_max: 0, ..durability::OPTIONS };
+    let in_place = WalOptions { rewrite_bytes_max: 0, ..super::log_image::OPTIONS };
     let (_, recovery) = WalWriter::open(image.clone(), in_place).expect("the log is undamaged");
     let reader = LogReader::new(&image, recovery.log_id);
     let mut commands = Vec::new();

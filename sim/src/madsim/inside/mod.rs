@@ -17,6 +17,7 @@ mod file;
 mod health;
 mod host;
 mod load;
+mod log_image;
 mod main;
 mod object_store;
 mod operator;

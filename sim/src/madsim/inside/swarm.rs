@@ -22,7 +22,7 @@ pub(super) enum Feature {
     /// With constraints: they are on relationships.
     RelationshipConstraints,
     NumericIds,
-    /// Transactions wait for a write against what they have read.
+    /// Writes against what open transactions have read or written.
     Interference,
     /// The history procedures, in place of all rounds but one.
     History,

@@ -4,7 +4,7 @@
 //! which fixes most of their choices: the same label, value, node and access path. Each run also leaves out some alternatives of
 //! some choices altogether (swarm testing), which makes the others more frequent.
 
-mod aimed;
+mod follow_up;
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
     graph::{Constraint, Entity, ID, Id, Name, Value},
-    pattern::{Direction, Element, Hop, Pattern, Selector},
+    pattern::{Bounds, Direction, Element, Hop, Pattern, Selector},
     search::{self, Search, SearchIndex, TEXT, VECTOR},
     single::SingleWrite,
     statement::{self, Change, Projection, Statement, Write},
@@ -74,6 +74,8 @@ pub(crate) struct Repertoire {
     /// The constraints are those of the types.
     pub(crate) constrains_relationships: bool,
     pub(crate) has_numeric_ids: bool,
+    /// The focus is always on the first label.
+    pub(crate) has_one_label: bool,
 }
 
 /// Draws the parts of one operation.
@@ -146,7 +148,8 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     /// The index of a label, and of its constraint.
     pub(crate) fn constraint(&mut self) -> usize {
         let lists: [&[usize]; 4] = [&[0, 0, 1, 2], &[0], &[0, 1], &[1, 2]];
-        self.focused("label", lists[(self.repertoire.swarm >> 8) as usize % lists.len()])
+        let list = if self.repertoire.has_one_label { 1 } else { (self.repertoire.swarm >> 8) as usize };
+        self.focused("label", lists[list % lists.len()])
     }
 
     /// The index of a constraint to create or drop.
@@ -168,10 +171,22 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     fn value(&mut self, name: Name) -> Value {
         // Indexes keep the rows of old values, so only a new one is absent from them.
         let (new, old) = (Value::Integer(self.focus.cast_signed()), self.focused(name, &VALUES));
+        // The first operations have none, so that plans are made without them.
+        let has_large = self.focus.is_multiple_of(8) && self.next_id > 5 * IDS_PER_OPERATION;
+        let is_large = has_large && !self.repertoire.has_constraints && self.one_in(2);
         match self.focused("novelty", &[old, old, new]) {
-            Value::Integer(number) if self.one_in(6) => Value::Float(number),
+            _ if is_large => Value::Large,
+            Value::Integer(number) if self.one_in(4) => Value::Float(number),
             value => value,
         }
+    }
+
+    fn bounds(&mut self) -> Bounds {
+        let low = self.any(&[0, 0, 1, 2]);
+        self.focused(
+            "bounds",
+            &[Bounds::AtLeast(low), Bounds::AtLeast(low), Bounds::Between(low, low + 1), Bounds::Prefix(1)],
+        )
     }
 
     fn with_value(&mut self, entity: Entity) -> Entity {
@@ -245,14 +260,14 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     fn selector(&mut self) -> Selector {
         let is_by_element = match self.theme() {
             Theme::Elements => true,
-            Theme::Relationships => !self.one_in(4),
+            Theme::Relationships => self.one_in(2),
             Theme::Nodes | Theme::Constraints => self.one_in(4),
         };
         if is_by_element {
             return self.elements();
         }
         let (label, name) = (self.label(), self.name());
-        Selector::Like(match self.alternative("selector", &[3, 1, 1, 2, 1, 1, 1, 2]) {
+        Selector::Like(match self.alternative("selector", &[3, 1, 1, 2, 1, 1, 1, 3, 2]) {
             0 => self.with_value(Entity::labelled(label)),
             1 => self.with_values(Entity::labelled(label)),
             2 => self.with_value(Entity::default()),
@@ -260,6 +275,7 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
             4 => Entity { labels: [label, self.any(&LABELS)].into(), ..Entity::default() },
             5 => Entity::default(),
             6 => return Selector::Parity(label, self.any(&[0, 1])),
+            7 => return Selector::Within(label, name, self.bounds()),
             _ => {
                 return Selector::AnyOf(
                     label,
@@ -294,7 +310,7 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     fn relationships(&mut self) -> Pattern {
-        match self.focused("access path", &[0, 1, 2, 2, 3]) {
+        match self.focused("access path", &[0, 1, 2, 2, 3, 4, 5]) {
             0 => Pattern::RelationshipScan(self.hop()),
             1 => {
                 let named = Vec::from_iter((0..self.any(&[1, 1, 3])).filter_map(|_| self.relationship()));
@@ -305,11 +321,16 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
                 let kind = self.focused("type", &TYPES);
                 Pattern::RelationshipSeek(self.with_value(Entity::labelled(kind)))
             }
+            4 => Pattern::RelationshipsWithin(self.focused("type", &TYPES), self.name(), self.bounds()),
+            5 => Pattern::Between(self.elements(), self.hop(), self.elements()),
             _ => Pattern::Relationships(self.selector(), self.hop()),
         }
     }
 
     pub(crate) fn read(&mut self) -> Statement {
+        if self.theme() == Theme::Nodes && self.alternative("order", &[3, 1]) == 1 {
+            return self.ordered_read();
+        }
         let pattern = match (self.is_about_relationships(), self.alternative("traversal", &[4, 1, 2, 1, 1])) {
             (false, _) => Pattern::Nodes(self.selector()),
             (true, 0) => self.relationships(),
@@ -321,6 +342,20 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
         self.read_of(pattern)
     }
 
+    /// A read that a sorted index can serve, and that its limit may end.
+    fn ordered_read(&mut self) -> Statement {
+        let (label, name) = (self.label(), self.name());
+        let nodes = match self.one_in(2) {
+            true => Selector::Like(Entity::labelled(label)),
+            false => Selector::Within(label, name, Bounds::AtLeast(self.any(&[0, 0, 1]))),
+        };
+        Statement::Read(Pattern::Nodes(nodes), self.first(name))
+    }
+
+    fn first(&mut self, name: Name) -> Projection {
+        Projection::First { name, descends: self.one_in(3), limit: self.any(&[1, 2, 9]) }
+    }
+
     /// A read of some nodes' relationships.
     pub(crate) fn read_around(&mut self, nodes: Selector) -> Statement {
         let direction = self.any(&[Direction::Out, Direction::Both]);
@@ -328,10 +363,15 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     fn read_of(&mut self, pattern: Pattern) -> Statement {
-        let projection = match self.alternative("projection", &[5, 2, 2, 1]) {
+        let projection = match self.alternative("projection", &[5, 4, 2, 1, 1, 1]) {
             0 => self.whole(),
             1 => Projection::Property(self.name()),
             2 => Projection::Count,
+            4 => {
+                let name = self.name();
+                self.first(name)
+            }
+            5 if matches!(pattern, Pattern::Nodes(_)) => Projection::Degree,
             _ => Projection::CountUpTo(self.any(&[1, 2])),
         };
         Statement::Read(pattern, projection)
@@ -405,11 +445,15 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     fn change(&mut self) -> Change {
-        match self.alternative("change", &[4, 1, 1, 2]) {
+        match self.alternative("change", &[4, 1, 1, 2, 3]) {
             0 => self.set(),
             1 => Change::Increment,
             2 => Change::RemoveLabel(self.label()),
-            _ => Change::AddLabel(self.label()),
+            3 => Change::AddLabel(self.label()),
+            _ => {
+                let name = self.name();
+                Change::Assign(name, self.value(name))
+            }
         }
     }
 
@@ -468,14 +512,41 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
         }
     }
 
+    /// Gives a known node a value that it may have already.
+    pub(crate) fn assignment(&mut self) -> Write {
+        let (node, name) = (Selector::Elements(Vec::from_iter(self.node())), self.name());
+        Write::Update {
+            pattern: Pattern::Nodes(node),
+            limit: 1,
+            change: Change::Assign(name, self.value(name)),
+        }
+    }
+
+    /// Moves a value from the node that has it to a new one, as for a unique key. The read finds its holder.
+    pub(crate) fn handover(&mut self) -> [Statement; 3] {
+        let holder = Entity::labelled(self.label()).with(NAMES[0], VALUES[0]);
+        let pattern = Pattern::Nodes(Selector::Like(holder.clone()));
+        let nodes = vec![holder.with(ID, Value::Integer(self.id()))];
+        [
+            Statement::Write(Write::Delete { pattern: pattern.clone(), limit: 1, detaches: true }, false),
+            Statement::Write(Write::Create { nodes, relationships: Vec::new(), change: None }, false),
+            self.read_of(pattern),
+        ]
+    }
+
+    /// A relationship between known nodes.
+    pub(crate) fn connect(&mut self) -> Option<Write> {
+        let [from, to] = [self.node()?, self.node()?].map(|end| Selector::Elements(vec![end]));
+        Some(Write::Link { from, to, relationship: self.new_relationship(), merges: false })
+    }
+
     /// A change of the focus's node or of its relationships, which is cheap and invalidates what others read.
     pub(crate) fn point_write(&mut self) -> Write {
         if self.theme() == Theme::Relationships
             && self.grows(self.known.relationships.len())
-            && let (Some(from), Some(to)) = (self.node(), self.node())
+            && let Some(link) = self.connect()
         {
-            let [from, to] = [from, to].map(|end| Selector::Elements(vec![end]));
-            return Write::Link { from, to, relationship: self.new_relationship(), merges: false };
+            return link;
         }
         match self.node().filter(|_| self.known.nodes.len() > 1) {
             Some(node) => Write::Update {

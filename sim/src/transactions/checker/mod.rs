@@ -23,7 +23,7 @@ pub(super) fn check(history: &History) -> Verdict {
 }
 
 /// Clients were told what the logs decided.
-fn replies(history: &History) -> Verdict {
+pub(super) fn replies(history: &History) -> Verdict {
     for (id, operation) in history.operations.iter().enumerate() {
         let Some(reply) = operation.reply.filter(|_| operation.kind != Kind::Query) else { continue };
         let (told, logged) = (reply.decision, operation.position.map(|position| position.0));
@@ -37,7 +37,7 @@ fn replies(history: &History) -> Verdict {
 }
 
 /// No write landed below an admitted reader, whether or not the reader looked at that entity.
-fn admissions(history: &History) -> Verdict {
+pub(super) fn admissions(history: &History) -> Verdict {
     for (id, operation) in history.operations.iter().enumerate() {
         let Some(Position(at, _)) = operation.position else { continue };
         for Admission { partition, timestamp, index } in

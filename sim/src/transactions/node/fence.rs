@@ -1,10 +1,15 @@
 //! A reader that fences a quiet graph, and from then on asks only the meta group's voters.
 
+use std::cell::Cell;
+
 use kotoba_db_cluster::{
     raft::{Configuration, GroupMap, Index, ReplicaId},
-    txn::{Fence, LogEnd, Timestamp},
+    txn::{Fence, LeaderWindow, LogEnd, Timestamp},
 };
-use kotoba_isolation::projection::RoundAdmission;
+use kotoba_isolation::projection::{
+    RoundAdmission,
+    fence::{self, FenceLeader, FenceReader, FencedRound},
+};
 
 use super::{admission, replication::replica_at, timestamps};
 use crate::{
@@ -19,22 +24,17 @@ use crate::{
     },
 };
 
-/// A fence that all leaders have accepted, and the admission index of its snapshot in each partition.
-struct FencedSnapshot {
-    fence: Fence,
-    admitted: GroupMap<Index>,
-}
-
 /// Reads until the faults end. A read under a fence must miss no write that was committed when it began.
 pub(crate) async fn read_repeatedly(sim: Sim) {
     let (mut since, mut snapshot) = (Timestamp::ZERO, None);
     while sim.with(|world| world.has_faults()) {
         sim.sleep(60).await;
-        let Some(FencedSnapshot { fence, admitted }) = &snapshot else {
-            snapshot = round(&sim, &mut since).await;
+        let Some(FencedRound { fence: Some((fence, ())), admission, .. }) = &snapshot else {
+            snapshot = fence::begin_round(&Reader { sim: &sim, window: Cell::default() }, since).await;
+            since = snapshot.as_ref().map_or(since, |round| round.timestamp);
             continue;
         };
-        let verdict = sim.with(|world| misses_no_write(world, since, admitted));
+        let verdict = sim.with(|world| misses_no_write(world, since, &admission.admitted));
         match quorum_read(&sim, fence).await {
             true => sim.with(|world| world.require(verdict)),
             false => snapshot = None,
@@ -42,30 +42,67 @@ pub(crate) async fn read_repeatedly(sim: Sim) {
     }
 }
 
-/// Fences all partitions, and advances `since` to a new timestamp. `None` if anything has changed, or a leader refuses.
-async fn round(sim: &Sim, since: &mut Timestamp) -> Option<FencedSnapshot> {
-    let voters = Configuration { voters: [0, 1, 2].map(ReplicaId).into(), ..Configuration::default() };
-    let (last, committed) = sim.with(|world| world.oracle.last_and_committed());
-    let fence = Fence::at(Index(last as u64), Index(committed as u64), &voters)?;
-    let window = timestamps::allocate(sim).await;
-    // A commit between the timestamp and the fence.
-    let commits = sim.with(|world| world.history.commits());
-    faults::hold(sim, 300, |world| world.history.commits() > commits && world.in_flight == 0).await;
-    let previous = std::mem::replace(since, window.through);
-    let mut round = RoundAdmission { admitted: GroupMap::default(), changed: Vec::new(), is_fenced: true };
-    for partition in 0..sim.with(|world| world.partitions.len()) {
-        faults::delay(sim).await;
-        let is_accepted =
-            sim.with(|world| world.partitions[partition].leader.read_tracker.fence(fence.index()));
-        let index = admission::admit(sim, partition, window).await;
-        let is_unchanged = sim.with(|world| {
-            intact(replica_at(world, partition, index).store.is_unchanged(group_of(partition), previous))
-        });
-        round.is_fenced &= is_accepted;
-        round.admitted.insert(group_of(partition), Index(index as u64));
-        round.changed.extend((!is_unchanged).then(|| group_of(partition)));
+struct Reader<'a> {
+    sim: &'a Sim,
+    window: Cell<Option<LeaderWindow>>,
+}
+
+impl FenceReader for Reader<'_> {
+    type Voters = ();
+
+    async fn create(&self) -> Option<(Fence, ())> {
+        let voters = Configuration { voters: [0, 1, 2].map(ReplicaId).into(), ..Configuration::default() };
+        let (last, committed) = self.sim.with(|world| world.oracle.last_and_committed());
+        Some((Fence::at(Index(last as u64), Index(committed as u64), &voters)?, ()))
     }
-    round.is_fenced_snapshot().then_some(FencedSnapshot { fence, admitted: round.admitted })
+
+    async fn timestamp(&self) -> Option<Timestamp> {
+        let window = timestamps::allocate(self.sim).await;
+        self.window.set(Some(window));
+        // A commit between the timestamp and the fence.
+        let commits = self.sim.with(|world| world.history.commits());
+        faults::hold(self.sim, 300, |world| world.history.commits() > commits && world.in_flight == 0).await;
+        Some(window.through)
+    }
+
+    async fn admit(&self, _: Timestamp, since: Timestamp, fence: Index) -> RoundAdmission {
+        let (sim, window) = (self.sim, self.window.get().expect("the timestamp comes first"));
+        let mut round =
+            RoundAdmission { admitted: GroupMap::default(), changed: Vec::new(), is_fenced: true };
+        for partition in 0..sim.with(|world| world.partitions.len()) {
+            faults::delay(sim).await;
+            let (index, is_fenced) = fence::admit(&Leader { sim, partition, window }, Some(fence)).await;
+            let is_unchanged = sim.with(|world| {
+                intact(replica_at(world, partition, index).store.is_unchanged(group_of(partition), since))
+            });
+            round.is_fenced &= is_fenced;
+            round.admitted.insert(group_of(partition), Index(index as u64));
+            round.changed.extend((!is_unchanged).then(|| group_of(partition)));
+        }
+        round
+    }
+}
+
+struct Leader<'a> {
+    sim: &'a Sim,
+    partition: usize,
+    window: LeaderWindow,
+}
+
+impl FenceLeader for Leader<'_> {
+    type Admission = usize;
+
+    async fn accept(&self, fence: Index) -> bool {
+        self.sim.with(|world| world.partitions[self.partition].leader.read_tracker.fence(fence))
+    }
+
+    async fn admit(&self) -> usize {
+        admission::admit(self.sim, self.partition, self.window).await
+    }
+
+    fn is_sealed(&self) -> bool {
+        false
+    }
 }
 
 /// Asks some of three voters: the leader, a follower that has the committed entries, and one that may lack them.

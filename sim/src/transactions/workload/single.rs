@@ -3,6 +3,7 @@
 use kotoba_db_cluster::{
     graph::{
         Change, Cid, Command, GraphError, GraphOperation, Marks, Operation, OperationDetails,
+        read::target::{TargetCheck, TargetState},
         single::{Extras, Report},
     },
     txn::{Timestamp, WriteScope},
@@ -86,10 +87,11 @@ pub(super) async fn execute(client: &Client, subject: Cid, action: Action) {
     let Report { number: timestamp, change, .. } = submit(client, id, &single, after).await;
     // A transaction may have deleted the target without seeing the edge.
     if let Some((node, generation)) = target
+        && let check = (TargetCheck { generation, known })
         && change == Some(Change::Created)
-        && timestamp > known.stride_end()
-        && !mutant!(EdgeTargetNotRechecked)
-        && single_read::generation(sim, &client.session, node, timestamp).await > generation
+        && check.needs_recheck(timestamp)
+        && check.recheck(single_read::generation(sim, &client.session, node, timestamp).await)
+            == TargetState::Deleted
     {
         sim.with(|world| {
             world.history.single(id).is_refused = true;

@@ -1,13 +1,14 @@
 //! Snapshots of the [projection](Projection), and the timestamps at which each equals the store.
 
+pub mod fence;
 mod fork;
 mod pin;
 mod sink;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-pub use self::{pin::ProjectionPin, sink::ProjectionSink};
-use kotoba_consensus::raft::{GroupId, GroupMap, Index};
+pub use self::{fence::RoundAdmission, pin::ProjectionPin, sink::ProjectionSink};
+use kotoba_consensus::raft::{GroupMap, Index};
 use kotoba_graph::{Generation, feed::ProjectionRefresher, mvcc::Identity};
 use kotoba_query::Projection;
 use kotoba_txn::Timestamp;
@@ -65,22 +66,5 @@ impl ProjectionSnapshot {
             .copied()
             .filter(|_| !mutant!(NewEdgeUsesFirstGeneration))
             .unwrap_or(Generation::FIRST.0)
-    }
-}
-
-/// The responses of all leaders.
-pub struct RoundAdmission {
-    pub admitted: GroupMap<Index>,
-    /// The partitions that have to be read, including those that did not respond.
-    pub changed: Vec<GroupId>,
-    /// Every leader has accepted the fence.
-    pub is_fenced: bool,
-}
-
-impl RoundAdmission {
-    /// Whether the round's snapshot stays the latest while its fence holds. A partition that has changed may have a write above the round's
-    /// timestamp, from before it accepted the fence.
-    pub fn is_fenced_snapshot(&self) -> bool {
-        self.is_fenced && (self.changed.is_empty() || mutant!(FenceIgnoresChangedPartition))
     }
 }

@@ -37,6 +37,13 @@ impl MemoryStore {
     }
 }
 
+/// An independent store with the view's rows.
+impl From<MemoryView> for MemoryStore {
+    fn from(view: MemoryView) -> Self {
+        Self { rows: Arc::new(RwLock::new(view.rows)) }
+    }
+}
+
 impl ReadView for MemoryView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         Ok(self.rows.get(key).cloned())

@@ -678,7 +678,7 @@ mutants! {
         "in the simulator's model, a lagging replica of the primary serves the transaction record",
         "a reader that meets an intent";
     M203 EdgeTargetNotRechecked Transactions Safety
-        "in the simulator's model, the target of a new edge is checked only before the edge is written",
+        "the target of a new edge is checked only before the edge is written",
         "a node that is deleted while an edge to it is written";
     M204 OracleHidesLeaderChange Transactions Safety
         "the oracle does not report that it has issued a timestamp to a new partition leader",

@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::future::join;
 use kotoba_base::hashed::HashMap;
-use kotoba_consensus::raft::{GroupId, GroupMap, Index};
+use kotoba_consensus::raft::{GroupId, GroupMap, Index, PeerId};
 use kotoba_graph::{
     Cid, Generation,
     feed::{Expired, ProjectionRefresher, Request},
@@ -18,10 +18,13 @@ use kotoba_isolation::{
     Environment,
     access::numeric_ids::allocated_ids,
     constraints::catalogue::Rule,
-    projection::{ProjectionSink, ProjectionSnapshot, RoundAdmission},
+    projection::{
+        ProjectionSink, ProjectionSnapshot, RoundAdmission,
+        fence::{self, FencedRound},
+    },
     reader::{Blocks, PartitionRead, View, partition_of},
 };
-use kotoba_node::handle::{database::Phase, fence::FenceCommand};
+use kotoba_node::handle::database::Phase;
 use kotoba_placement::PartitionId;
 use kotoba_query::{IndexKey, NodeId, Projection, ProjectionBytes};
 use kotoba_rpc::{
@@ -36,7 +39,7 @@ use tokio::{
 };
 
 use super::{Demand, fence::StandingFence, retained::Retained};
-use crate::{manager::TransactionManager, read::transport::ADMISSION_TIMEOUT};
+use crate::manager::TransactionManager;
 
 /// How often the projection follows writes while no statement requests it.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -204,8 +207,8 @@ impl Builder {
         self.advance(manager, timestamp, None).await?;
         self.shrink(manager).await?;
         self.add_indexes(manager).await?;
-        match self.prepare_fence(manager).await {
-            Some((fence, fresh)) => self.advance(manager, fresh, Some(fence)).await,
+        match self.try_fence(manager).await {
+            Some(round) => self.advance(manager, round.timestamp, Some(round)).await,
             None => Ok(()),
         }
     }
@@ -221,7 +224,7 @@ impl Builder {
         &mut self,
         manager: &Arc<TransactionManager>,
         timestamp: Timestamp,
-        fence: Option<StandingFence>,
+        fenced: Option<FencedRound<Vec<PeerId>>>,
     ) -> Result<(), Interruption> {
         if manager.projection.status.borrow().veto.is_some()
             || manager.projection.is_evicted.swap(false, Relaxed)
@@ -236,21 +239,21 @@ impl Builder {
             return Ok(());
         }
         let began = Instant::now();
-        let fence_index = fence.as_ref().map(|standing| standing.fence.index());
         let is_closed = timestamp <= manager.closing.safe_timestamp();
-        let admission = match is_closed {
-            true => {
+        let measures_round_trip = !is_closed && fenced.is_none();
+        let (admission, fence) = match fenced.filter(|round| round.timestamp == timestamp) {
+            Some(FencedRound { admission, fence, .. }) => (admission, fence),
+            None if is_closed => {
                 manager.projection.status.send_modify(|status| status.closed_round = Some(timestamp));
-                manager.closing.closed_round(timestamp, since.unwrap_or_default())
+                (manager.closing.closed_round(timestamp, since.unwrap_or_default()), None)
             }
-            false => manager.reads.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
+            None => (manager.reads.admit_round(timestamp, since.unwrap_or_default(), None).await, None),
         };
-        let fence = fence.filter(|_| admission.is_fenced_snapshot());
         let RoundAdmission { admitted, changed, .. } = admission;
         if admitted.len() == manager.router.partitions().count() {
             manager.projection.status.send_if_modified(|status| {
                 // A slow round must not make the next statements wait long.
-                if !is_closed {
+                if measures_round_trip {
                     status.round_trip =
                         began.elapsed().min(2 * status.round_trip + Duration::from_millis(20));
                 }
@@ -279,15 +282,16 @@ impl Builder {
             }
             self.publish(manager, admitted, false);
         }
-        if let Some(fence) = fence {
+        if let Some((fence, voters)) = fence {
+            let fence = StandingFence { fence, voters };
             manager.projection.status.send_modify(|status| status.fence = Some(Arc::new(fence)));
         }
         self.overflows = 0;
         Ok(())
     }
 
-    /// A fence for another round, if readers want one and the graph is quiet, and a timestamp that was requested after it.
-    async fn prepare_fence(&mut self, manager: &TransactionManager) -> Option<(StandingFence, Timestamp)> {
+    /// Begins a round with a fence, if readers want one and the graph is quiet.
+    async fn try_fence(&mut self, manager: &TransactionManager) -> Option<FencedRound<Vec<PeerId>>> {
         let (latest, service) = (self.latest.as_ref()?, &manager.projection);
         let is_due = latest.through.0 - latest.from.0 >= bound!(QUIET_MICROS, 10_000)
             && self.fenced_at.is_none_or(|at| at.elapsed() >= RETRY)
@@ -298,10 +302,7 @@ impl Builder {
             return None;
         }
         self.fenced_at = Some(Instant::now());
-        let (fence, voters) = manager.router.handle.fence_request(FenceCommand::Create).await?;
-        let timestamp =
-            manager.timestamps.allocate_timestamp(Instant::now() + ADMISSION_TIMEOUT).await.ok()?;
-        Some((StandingFence { fence, voters }, timestamp))
+        fence::begin_round(manager, self.feed.as_ref()?.through()?).await
     }
 
     async fn round(

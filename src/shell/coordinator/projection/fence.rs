@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::{join, join_all};
 use kotoba_consensus::raft::{GroupId, Index, PeerId};
-use kotoba_isolation::projection::ProjectionSnapshot;
+use kotoba_isolation::projection::{ProjectionSnapshot, RoundAdmission, fence::FenceReader};
 use kotoba_node::{
     handle::{Command, fence::FenceCommand},
     routing::Route,
@@ -28,6 +28,8 @@ use crate::{
     backoff,
     calls::{self, Call, Reply},
     commit::proposal::RESPONSE_TIMEOUT,
+    manager::TransactionManager,
+    read::transport::ADMISSION_TIMEOUT,
     timestamp::oracle::log_barrier,
 };
 
@@ -50,6 +52,22 @@ pub(crate) enum FenceCheck {
     Holds(Arc<ProjectionSnapshot>),
     /// The fence was lifted, and a distant node fetched this timestamp in parallel with its check.
     Lifted(Timestamp),
+}
+
+impl FenceReader for TransactionManager {
+    type Voters = Vec<PeerId>;
+
+    async fn create(&self) -> Option<(Fence, Vec<PeerId>)> {
+        self.router.handle.fence_request(FenceCommand::Create).await
+    }
+
+    async fn timestamp(&self) -> Option<Timestamp> {
+        self.timestamps.allocate_timestamp(Instant::now() + ADMISSION_TIMEOUT).await.ok()
+    }
+
+    async fn admit(&self, timestamp: Timestamp, since: Timestamp, fence: Index) -> RoundAdmission {
+        self.reads.admit_round(timestamp, since, Some(fence)).await
+    }
 }
 
 impl ProjectionService {

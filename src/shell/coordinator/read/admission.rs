@@ -5,11 +5,15 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures_util::future::join_all;
 use kotoba_consensus::raft::{GroupMap, Index};
 use kotoba_isolation::{
-    projection::RoundAdmission,
+    projection::{
+        RoundAdmission,
+        fence::{self, FenceLeader},
+    },
     reader::{ReadOptions, Replicas},
 };
 use kotoba_node::handle::{Admission, fence::FenceCommand};
 use kotoba_placement::PartitionId;
+use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{LeaderWindow, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -39,6 +43,31 @@ pub(crate) struct Position {
     /// The partition has neither an intent nor a version from `since` on.
     is_unchanged: bool,
     is_fenced: bool,
+}
+
+/// This node as the leader of some partitions.
+struct Leader<'a> {
+    service: &'a ReadService,
+    partitions: &'a [(PartitionId, Index)],
+    options: ReadOptions,
+}
+
+impl FenceLeader for Leader<'_> {
+    type Admission = Vec<Result<Index, ClusterError>>;
+
+    async fn accept(&self, index: Index) -> bool {
+        let groups = self.partitions.iter().map(|(partition, _)| partition.group()).collect();
+        self.service.router.handle.fence_request(|reply| FenceCommand::Accept { groups, index, reply }).await
+    }
+
+    async fn admit(&self) -> Self::Admission {
+        self.service.admit(self.partitions, self.options).await
+    }
+
+    fn is_sealed(&self) -> bool {
+        let handle = &self.service.router.handle;
+        self.partitions.iter().any(|(partition, _)| handle.seal(partition.group()).refuses_latest())
+    }
 }
 
 impl ReadService {
@@ -112,14 +141,6 @@ impl ReadService {
         let Some(partitions) = partitions.into_iter().map(new).collect::<Option<Vec<_>>>() else {
             return Vec::new();
         };
-        let handle = &self.router.handle;
-        let is_fenced = match fence {
-            Some(index) => {
-                let groups = partitions.iter().map(|(partition, _)| partition.group()).collect();
-                handle.fence_request(|reply| FenceCommand::Accept { groups, index, reply }).await
-            }
-            None => false,
-        };
         let options = ReadOptions {
             timestamp,
             wants_blocks: false,
@@ -127,10 +148,8 @@ impl ReadService {
             replicas: Replicas::Leader,
             reads_dropped: false,
         };
-        let indexes = self.admit(&partitions, options).await;
-        // A fence here would not hold back the writes to the next layout.
-        let is_fenced = is_fenced
-            && partitions.iter().all(|(partition, _)| !handle.seal(partition.group()).refuses_latest());
+        let leader = Leader { service: self, partitions: &partitions, options };
+        let (indexes, is_fenced) = fence::admit(&leader, fence).await;
         let reads = Arc::clone(&self.router.reads);
         let is_slow = partitions.iter().any(|(partition, _)| reads.may_scan_long(*partition, None));
         let position = move |((partition, _), admitted): (_, Result<Index, _>)| {

@@ -16,6 +16,7 @@ use madsim::{plugin::simulator, task::NodeId};
 use super::{
     super::{
         disk::{Disks, LOG_DIR, SNAPSHOT_DIR},
+        log_image,
         store::AppliedIndexes,
     },
     AuditState, Auditor, Watched, host,
@@ -212,7 +213,7 @@ impl Watched {
     pub(super) fn explains(&self, host: u32, found: &Recovery) -> Verdict {
         let Some(kept) = &self.kept else { return Ok(()) };
         let may_lack_records = self.damaged || self.audit.loss == Some(Loss::Records);
-        let compare = if may_lack_records { recovery::recovered } else { durability::intact };
+        let compare = if may_lack_records { recovery::recovered } else { log_image::intact };
         let mut after = kept.clone();
         let mut verdict = compare(host, kept, &after, found);
         for writes in self.in_doubt.values() {
@@ -244,10 +245,13 @@ impl AuditState {
         let Some(kept) = watched.kept.as_ref().filter(|_| is_due && !watched.damaged) else { return };
         let image = simulator::<Disks>().log_image(machine, |name| !name.ends_with(".spare"));
         let verdict =
-            durability::reopen(image, kept).and_then(|(_, found)| watched.explains(host(machine), &found));
+            log_image::reopen(image, kept).and_then(|found| watched.explains(host(machine), &found));
         watched.audit.files = files;
         self.count("logs-audited");
-        self.judge(verdict.map_err(durability::supposing("a power loss after a flush")));
+        let supposing = |Violation { check, message }| {
+            Violation::new(check, format!("supposing a power loss: {message}"))
+        };
+        self.judge(verdict.map_err(supposing));
     }
 
     /// Where each log begins, a durable state or snapshot ends.

@@ -1,7 +1,6 @@
-//! A node's graph store: it tells the overseer what is durable, and can flush lazily like the default store.
+//! A node's graph store: it tells the auditor what is durable, and can flush lazily like the default store.
 
-mod buffered;
-mod redb;
+mod file;
 
 use std::{
     collections::BTreeMap,
@@ -14,13 +13,13 @@ use kotoba_db_cluster::{
     graph,
     raft::{GroupId, Index},
     storage::graph_store::{
-        Batch, GraphStore, KeyRange, Order, PersistProgress, ReadView, StoreError, StoreMetrics, Visitor,
+        Batch, GraphStore, KeyRange, MemoryView, Order, PersistProgress, ReadView, StoreError, StoreMetrics,
+        Visitor,
     },
 };
 use madsim::plugin::{node, simulator};
 
-use self::redb::RedbView;
-pub(super) use self::{buffered::BufferedStore, redb::RedbStore};
+pub(super) use self::file::FileStore;
 use super::{auditor::Auditor, capacity::REPLICA_BYTES, disk::Disks, profile::Profile, swarm::Feature};
 
 /// The applied index of each group that has a state.
@@ -36,7 +35,7 @@ pub(super) enum StoreDamage {
 }
 
 impl StoreDamage {
-    pub(super) fn inflict(self, store: &RedbStore) -> Result<(), StoreError> {
+    pub(super) fn inflict(self, store: &FileStore) -> Result<(), StoreError> {
         let (Self::Garbled(group) | Self::Lost(group)) = self;
         let mut batch = Batch::new();
         store.scan(&KeyRange::prefix(&graph::group_prefix(group)), Order::Ascending, &mut |key, _| {
@@ -53,7 +52,7 @@ impl StoreDamage {
 
 #[derive(Clone)]
 pub(super) struct AuditedStore {
-    store: RedbStore,
+    store: FileStore,
     auditor: Auditor,
     partitions: u32,
     has_databases: bool,
@@ -76,7 +75,7 @@ struct Flushes {
 impl AuditedStore {
     /// Wraps a store that was just opened, and so is durable.
     pub(super) fn new(
-        store: RedbStore,
+        store: FileStore,
         auditor: Auditor,
         profile: &Profile,
         flush_every: Option<u64>,
@@ -151,9 +150,9 @@ impl ReadView for AuditedStore {
 }
 
 impl GraphStore for AuditedStore {
-    type View = RedbView;
+    type View = MemoryView;
 
-    fn view(&self) -> RedbView {
+    fn view(&self) -> MemoryView {
         self.store.view()
     }
 

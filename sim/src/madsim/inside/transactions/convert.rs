@@ -9,42 +9,22 @@ use v1::{operation::Kind, value::Kind as Wire};
 
 use crate::serial::{
     generator::Known,
-    graph::{self, Entity, ID, Id, describe, join},
+    graph::{self, Entity, ID, Id},
+    output::Output,
     single::SingleWrite,
-    statement::{Change, NUMERIC_ID, Output},
+    statement::{Change, NUMERIC_ID, Statement},
 };
 
-pub(super) fn output(records: &Records) -> Output {
-    let columns = records.columns.len() - usize::from(has_numeric_ids(records));
-    let mut rows: Vec<_> =
-        records.rows.iter().map(|row| join(row[..columns].iter().map(literal), ", ")).collect();
-    rows.sort();
+pub(super) fn output(statement: &Statement, records: &Records) -> Output {
     let count = |name| records.summary.counters.get(name).copied().unwrap_or_default();
     let growth = count("nodes-created") + count("relationships-created")
         - count("nodes-deleted")
         - count("relationships-deleted");
-    Output { rows, growth }
+    Output::of(statement, &records.rows, growth)
 }
 
 fn has_numeric_ids(records: &Records) -> bool {
     records.columns.last().is_some_and(|column| column == NUMERIC_ID)
-}
-
-fn literal(value: &Value) -> String {
-    let properties =
-        |map: &Map| map.iter().map(|(name, value)| (name.clone(), literal(value))).collect::<Vec<_>>();
-    match value {
-        Value::Null => "null".to_owned(),
-        Value::Integer(number) => number.to_string(),
-        Value::Float(number) => format!("{number:?}"),
-        Value::String(text) => format!("'{text}'"),
-        Value::List(items) => format!("[{}]", join(items.iter().map(literal), ", ")),
-        Value::Node(node) => describe(&node.labels, properties(&node.properties)),
-        Value::Relationship(relationship) => {
-            describe([&relationship.kind], properties(&relationship.properties))
-        }
-        other => format!("{other:?}"),
-    }
 }
 
 /// Adds the entities of a result.
@@ -69,8 +49,9 @@ fn wire(value: graph::Value) -> v1::Value {
         graph::Value::Integer(number) => Wire::IntValue(number),
         graph::Value::Float(number) => Wire::FloatValue(f64::from(number as i32)),
         graph::Value::Half(number) => Wire::FloatValue(f64::from(number as i32) + 0.5),
-        graph::Value::Words(number) => Wire::StringValue(graph::words(number).join(" ")),
-        graph::Value::Text(number) => Wire::StringValue(number.to_string()),
+        graph::Value::Text(_) | graph::Value::Words(_) | graph::Value::Large => {
+            Wire::StringValue(value.text().unwrap_or_default())
+        }
         graph::Value::List(number) => {
             Wire::ArrayValue(v1::ArrayValue { items: vec![wire(graph::Value::Integer(number))] })
         }

@@ -17,7 +17,7 @@ use crate::{
         graph::Id,
         history::{Action, Ending, History, Observation, Operation, Position, Promise, Step},
         single::SingleWrite,
-        statement::Write,
+        statement::{Statement, Write},
     },
 };
 
@@ -68,6 +68,8 @@ pub(super) struct Journal {
     pub(super) focus: u64,
     pub(super) known: Known,
     pub(super) last_write: Option<Write>,
+    /// The latest statement that has run in a transaction that goes on.
+    pub(super) last_statement: Option<Statement>,
     /// When each entity became known.
     pub(super) discovered: BTreeMap<Id, TrueTime>,
     pub(super) calls: Vec<Call>,
@@ -158,6 +160,7 @@ impl Journal {
             operations,
             observations: self.observations.clone(),
             constraints: self.schema.lifetimes(),
+            relied_on: Vec::new(),
         })
     }
 }

@@ -19,17 +19,17 @@ use kotoba_db_cluster::{
 use madsim::time::{TimeHandle, sleep};
 
 use super::super::cluster::Cluster;
-use super::super::store::RedbStore;
+use super::super::store::FileStore;
 use crate::check::{Check, Verdict, Violation};
 
-/// Time for leaders to remove what is left, and for nodes to hand that to their stores.
+/// Time for leaders to remove what is left.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
 /// The stores of the nodes that run, by the nodes' names, and the last layout of the default database.
 #[derive(Clone, Default)]
 pub(in super::super) struct Stores(
-    Arc<Mutex<BTreeMap<String, Weak<RedbStore>>>>,
+    Arc<Mutex<BTreeMap<String, Weak<FileStore>>>>,
     Arc<std::sync::OnceLock<LayoutId>>,
 );
 
@@ -38,7 +38,7 @@ impl Stores {
         self.1.get_or_init(|| layout);
     }
     /// Registers a node's store for inspection, for as long as the node keeps the returned handle.
-    pub(in super::super) fn show(&self, node: String, store: &RedbStore) -> Arc<RedbStore> {
+    pub(in super::super) fn show(&self, node: String, store: &FileStore) -> Arc<FileStore> {
         let shown = Arc::new(store.clone());
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node, Arc::downgrade(&shown));
         shown
@@ -54,7 +54,7 @@ impl Stores {
         scanned.map(|()| is_found).expect("a healed store can be read")
     }
 
-    fn of(&self, node: &str) -> Option<Arc<RedbStore>> {
+    fn of(&self, node: &str) -> Option<Arc<FileStore>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(node)?.upgrade()
     }
 }

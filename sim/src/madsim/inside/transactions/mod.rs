@@ -10,7 +10,6 @@ mod contention;
 mod convert;
 mod failpoints;
 mod history;
-mod interference;
 mod journal;
 pub(super) mod leftovers;
 mod schema;

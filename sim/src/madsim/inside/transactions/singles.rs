@@ -60,15 +60,6 @@ pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
     }
 }
 
-/// Deletes one of the focus's nodes. Its relationships end without versions.
-pub(super) async fn delete_node(worker: &Worker) {
-    let mut turn = worker.begin_turn();
-    keep_causal(worker, &mut turn.generator.known);
-    if let Some(node) = turn.generator.node() {
-        send(worker, &turn, SingleWrite::DeleteNode(node)).await;
-    }
-}
-
 /// Creates nodes with few different values at once. The later ones queue up, and share a batch.
 pub(super) async fn compete(worker: &Worker, turn: &mut Turn) {
     let unique = worker.journal().schema.unique_on_nodes();

@@ -9,7 +9,6 @@ use kotoba_db_cluster::{
     Bookmark, QueryOptions,
     client::{Client, Statements},
     error::{ClusterError, ErrorCode},
-    query::{Map, Value},
 };
 use madsim::time::{sleep, timeout};
 
@@ -23,7 +22,6 @@ use super::{
         swarm::{Feature, Picker},
     },
     convert,
-    interference::{self, Interference},
     journal::{Call, Journal, Mode, Phase, Request},
     lock, schema, singles,
 };
@@ -35,7 +33,7 @@ use crate::{
         generator::{self, Known, Repertoire, Theme},
         graph::Id,
         history::{Ending, Promise, Step},
-        statement::{OPERATION, Statement, Write},
+        statement::{Statement, Write},
     },
 };
 
@@ -69,20 +67,17 @@ pub(super) struct Turn {
     last_write: Option<Write>,
     /// The entities in its results.
     found: Known,
-    pub(super) interference: Option<Interference>,
+    journal: Arc<Mutex<Journal>>,
 }
 
 /// A statement to come. It is drawn when it is due, and so can name what the transaction has created.
 #[derive(Clone)]
+#[expect(clippy::large_enum_variant, reason = "a plan has few statements")]
 pub(super) enum Planned {
     Read,
     Write,
     UnrelatedWrite,
     Given(Statement),
-    /// The previous statement once more.
-    Again,
-    /// No statement: another transaction writes against the previous one.
-    Interference,
 }
 
 impl Worker {
@@ -93,6 +88,7 @@ impl Worker {
             has_constraints: run.profile.swarm.has(Feature::Constraints),
             constrains_relationships: has(Feature::Constraints) && has(Feature::RelationshipConstraints),
             has_numeric_ids: has(Feature::NumericIds),
+            has_one_label: false,
         };
         Self {
             number,
@@ -138,7 +134,7 @@ impl Worker {
             steps: Vec::new(),
             last_write: journal.last_write.clone(),
             found: Known::default(),
-            interference: None,
+            journal: Arc::clone(&self.journal),
         }
     }
 
@@ -196,9 +192,12 @@ impl Worker {
             return self.change_schema(turn).await;
         }
         let has_searches = self.has(Feature::Searches);
-        if self.has(Feature::Interference) && phase != Phase::Solo && turn.id > 3 && turn.generator.one_in(3)
-        {
-            return interference::run(self, turn, has_searches).await;
+        let rival = self.journal().last_statement.clone().filter(|_| self.has(Feature::Interference));
+        if let Some(rival) = rival.filter(|_| turn.generator.one_in(3)) {
+            let plan = vec![Planned::Given(turn.generator.write_against(&rival))];
+            self.journal().count("transactions-interfered-with");
+            self.transact(turn, Mode::AutoCommit, plan).await;
+            return;
         }
         if self.has(Feature::SingleOperations) && turn.generator.one_in(2) {
             if self.has(Feature::Constraints) && is_about_constraints && turn.generator.one_in(3) {
@@ -319,15 +318,14 @@ impl Worker {
 
     /// `session` is this client at the session level.
     pub(super) async fn read_with(&self, turn: &mut Turn, options: QueryOptions, session: Option<u8>) {
-        let (parameters, statements) =
-            (Map::from([(OPERATION.into(), Value::Integer(turn.id))]), 1 + turn.generator.below(3));
+        let statements = 1 + turn.generator.below(3);
         let reading = async {
             let mut node = self.client.statements_with(options).await?;
             let asked = now();
             if statements > 1 {
                 node.begin().await?;
             }
-            turn.run(&mut node, &parameters, vec![Planned::Read; statements as usize]).await?;
+            turn.run(&mut node, vec![Planned::Read; statements as usize]).await?;
             Ok((asked, node.freshness().age))
         };
         match within(WAIT_TIMEOUT, reading).await {
@@ -458,12 +456,12 @@ impl Worker {
     }
 
     async fn converse(&self, turn: &mut Turn, mode: Mode, plan: Vec<Planned>) -> Result<(), ClusterError> {
-        let parameters = Map::from([(OPERATION.into(), Value::Integer(turn.id))]);
         let mut session = self.client.statements().await?;
         match mode {
-            Mode::AutoCommit => turn.run(&mut session, &parameters, plan).await,
+            Mode::AutoCommit => turn.run(&mut session, plan).await,
             Mode::Batches => {
                 let (text, batches) = turn.generator.batches();
+                let parameters = batches[0].parameters(turn.id);
                 turn.steps.extend(batches.into_iter().map(|batch| (batch, None)));
                 session.query(&text, &parameters).await.map(drop)
             }
@@ -473,7 +471,7 @@ impl Worker {
                 if turn.generator.one_in(4) {
                     self.pause(120).await;
                 }
-                turn.run(&mut session, &parameters, plan).await?;
+                turn.run(&mut session, plan).await?;
                 self.pause(20).await;
                 if mode == Mode::Explicit { session.commit().await } else { session.roll_back().await }
             }
@@ -482,12 +480,8 @@ impl Worker {
 }
 
 impl Turn {
-    async fn run(
-        &mut self,
-        session: &mut Statements,
-        parameters: &Map,
-        plan: Vec<Planned>,
-    ) -> Result<(), ClusterError> {
+    async fn run(&mut self, session: &mut Statements, plan: Vec<Planned>) -> Result<(), ClusterError> {
+        let statements = plan.len();
         for planned in plan {
             let statement = match planned {
                 Planned::Read => self.generator.read_after(self.last_write.as_ref()),
@@ -496,29 +490,21 @@ impl Turn {
                 }
                 Planned::UnrelatedWrite => Statement::Write(self.generator.unrelated_write(), true),
                 Planned::Given(statement) => statement,
-                Planned::Again => self.steps.last().expect("it follows a statement").0.clone(),
-                Planned::Interference => {
-                    if let Some((interference, (statement, _))) =
-                        self.interference.take().zip(self.steps.last())
-                    {
-                        interference.with(statement).await;
-                    }
-                    continue;
-                }
             };
-            // The reference graph cannot go on with the relationships of a deleted node.
-            let is_last = matches!(statement, Statement::Write(Write::Delete { detaches: false, .. }, _));
             if let Statement::Write(write, _) = &statement {
                 self.last_write = Some(write.clone());
             }
             let (text, at) = (statement.cypher(), self.steps.len());
-            self.steps.push((statement, None));
-            let records = session.query(&text, parameters).await?;
-            self.steps[at].1 = Some(convert::output(&records));
+            self.steps.push((statement.clone(), None));
+            let records = session.query(&text, &statement.parameters(self.id)).await?;
+            self.steps[at].1 = Some(convert::output(&statement, &records));
             convert::discover(&records, &mut self.found);
             convert::discover(&records, &mut self.generator.known);
-            if is_last {
+            if statement.is_last() {
                 break;
+            }
+            if at + 1 < statements {
+                lock(&self.journal).last_statement = Some(statement);
             }
         }
         Ok(())

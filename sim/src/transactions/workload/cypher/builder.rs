@@ -25,10 +25,11 @@ fn index_key(kind: EntityKind, tag: &str, property: &str) -> IndexKey {
 
 pub(super) async fn run(client: Client, node: SharedNode) {
     let declared = [
-        (EntityKind::Node, "A", "c"),
-        (EntityKind::Relationship, "R", "k"),
-        (EntityKind::Node, "A", "u"),
-        (EntityKind::Node, "A", "k"),
+        (EntityKind::Node, "A", "y"),
+        (EntityKind::Relationship, "R", "x"),
+        (EntityKind::Relationship, "R", "y"),
+        (EntityKind::Node, "B", "x"),
+        (EntityKind::Node, "A", "x"),
     ];
     let declared = Vec::from_iter(
         declared

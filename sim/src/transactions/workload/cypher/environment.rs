@@ -25,7 +25,7 @@ use kotoba_isolation::{
     projection::{ProjectionPin, ProjectionSnapshot},
     reader::{Blocks, PartitionRead, View},
 };
-use kotoba_query::{BoxFuture, IndexKey, SearchIndex, search::SearchView};
+use kotoba_query::{BoxFuture, EntityKind, IndexKey, SearchIndex, search::SearchView};
 
 use super::{Client, index};
 use crate::transactions::{
@@ -36,6 +36,8 @@ use crate::transactions::{
 #[derive(Clone, Debug)]
 pub(super) struct SharedNode {
     partitions: u32,
+    /// Per thousand statements: those that do not wait for the projection.
+    impatience: u32,
     state: Arc<Mutex<NodeState>>,
 }
 
@@ -55,8 +57,13 @@ pub(super) struct NodeState {
 }
 
 impl SharedNode {
-    pub(super) fn new(partitions: u32) -> Self {
-        Self { partitions, state: Arc::default() }
+    pub(super) fn new(partitions: u32, impatience: u32) -> Self {
+        Self { partitions, impatience, state: Arc::default() }
+    }
+
+    /// Whether a transaction asks for the projection at its snapshot.
+    pub(super) fn is_demanding(&self, client: &Client) -> bool {
+        client.chance((1_000 - self.impatience) / 2)
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, NodeState> {
@@ -135,7 +142,7 @@ impl Mailbox {
                     reader.read_all(&requests, blocks).await.expect("nothing is collected in these runs");
                 *lock(&self.response) = (responses, reader.admitted);
             }
-            Some(Request::Round(timestamp)) if !client.chance(150) => {
+            Some(Request::Round(timestamp)) if !client.chance(self.node.impatience) => {
                 self.node.state().demand.insert(timestamp);
                 while !self.node.has_reached(timestamp) {
                     client.sim.sleep(10).await;
@@ -221,10 +228,11 @@ impl Environment for Mailbox {
 
     fn index_view<'a>(
         &'a self,
-        _index: &'a SearchIndex,
+        index: &'a SearchIndex,
         snapshot: Option<&'a ReadSnapshot>,
     ) -> BoxFuture<'a, Option<SearchView>> {
         Box::pin(async move {
+            (index.entity == EntityKind::Node).then_some(())?;
             self.send(Request::Round(snapshot?.timestamp())).await;
             if let Poll::Ready(view) = self.node.state().index.as_ref()?.view(snapshot?) {
                 view

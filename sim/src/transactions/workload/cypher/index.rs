@@ -2,27 +2,38 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::{Arc, LazyLock},
+    task::{Context, Waker},
 };
 
 use kotoba_db_cluster::{graph::mvcc::Found, txn::Timestamp};
 use kotoba_isolation::{access::search::IndexContents, values};
 use kotoba_query::{
-    Error, GraphSchema as _, Map,
+    EntityKind, Error, GraphSchema as _, Map, MemoryGraph, Statement,
     search::{
         Analyzer, Candidate, ChangeLog, EntityKey, FieldStatistics, Frequency, IndexReader, Matcher, Scorer,
         SearchIndex, Similarity, Statistics, TextMatches, TextQuery, Tick, phrase_frequency,
     },
 };
 
-use super::reference::empty_graph;
+use super::session::execute;
+use crate::serial::search;
 
 const SIMILARITY: Similarity = Similarity::Euclidean;
-const ANALYZER: Analyzer = Analyzer::Whitespace;
+const ANALYZER: Analyzer = Analyzer::StandardNoStopWords;
 
 pub(super) fn definitions() -> &'static [SearchIndex] {
-    static DEFINITIONS: LazyLock<Vec<SearchIndex>> =
-        LazyLock::new(|| empty_graph().search_indexes().expect("they are in memory"));
+    static DEFINITIONS: LazyLock<Vec<SearchIndex>> = LazyLock::new(|| {
+        let (mut graph, parameters) = (MemoryGraph::new(), Map::new());
+        for index in search::SearchIndex::ALL {
+            let statement = Statement::parse(&index.definition()).expect("the statement is valid");
+            let mut creating = pin!(execute(&statement, &mut graph, &parameters));
+            // A statement on a graph in memory only yields.
+            while creating.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {}
+        }
+        graph.search_indexes().expect("they are in memory")
+    });
     &DEFINITIONS
 }
 
@@ -42,6 +53,7 @@ impl Indexer {
         for node in versions.iter().filter(|found| found.edge.is_none()) {
             let indexed = definitions()
                 .iter()
+                .filter(|index| index.entity == EntityKind::Node)
                 .map(|index| values::indexed_properties(node, index).expect("a read returns valid blocks"));
             let (key, entry) =
                 (EntityKey::of_node(node.identity), Map::from_iter(indexed.flatten().flatten()));
@@ -73,7 +85,7 @@ impl IndexReader for Entries {
     ) -> Result<Option<Vec<Candidate>>, Error> {
         let candidates =
             self.0.iter().filter(|(key, _)| !excluded.contains(key)).filter_map(|(key, entry)| {
-                let distance = SIMILARITY.vector(entry.get("v")?)?[0] - query[0];
+                let distance = SIMILARITY.vector(entry.get(search::VECTOR)?)?[0] - query[0];
                 Some(Candidate { key: *key, score: SIMILARITY.score_at(distance * distance) })
             });
         Ok(Some(best(candidates, count)))
@@ -88,7 +100,7 @@ impl IndexReader for Entries {
         let [leaf] = &query.leaves[..] else { return Ok(None) };
         let (mut field, mut documents) = (FieldStatistics::default(), Vec::new());
         for (key, entry) in self.0.iter().filter(|(key, _)| !excluded.contains(key)) {
-            let terms = ANALYZER.property_terms(entry.get("text"));
+            let terms = ANALYZER.property_terms(entry.get(search::TEXT));
             let frequency = match &leaf.matcher {
                 Matcher::Phrase(phrase, slop) => phrase_frequency(phrase, *slop, &terms, &|_| Ok(()))?,
                 matcher => terms.iter().map(|(_, term)| matcher.weight(term)).sum(),

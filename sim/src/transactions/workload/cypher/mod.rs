@@ -2,7 +2,8 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `statements` | draws statements that are likely to conflict |
+//! | `statements` | draws transactions |
+//! | `rival` | writes against what an open transaction has read or written |
 //! | `session` | runs a transaction as a node does: with restarts and replays |
 //! | `schema`, `key_history` | create and drop a unique key, and check when it is enforced |
 //! | `shared_reads` | readers that share a snapshot on a single node |
@@ -10,7 +11,7 @@
 //! | `memory` | refuses memory reservations |
 //! | `builder`, `index` | advance the projection and the search indexes |
 //! | `pairs` | a workload without faults: one write during each transaction |
-//! | `reference` | replays all transactions serially, on a graph without versions or indexes |
+//! | `reference` | hands the history to the serial replay |
 
 mod builder;
 mod environment;
@@ -18,9 +19,10 @@ mod index;
 mod key_history;
 mod memory;
 pub(crate) mod pairs;
-pub(crate) mod reference;
+mod reference;
+mod rival;
 mod schema;
-mod session;
+pub(crate) mod session;
 mod shared_reads;
 mod statements;
 
@@ -34,16 +36,25 @@ use std::{
 use kotoba_query::Statement;
 
 use self::{
-    environment::SharedNode,
-    key_history::KeyHistory,
-    reference::Record,
-    schema::SchemaClient,
-    statements::{KEYED_NODES, Query, Theme},
+    environment::SharedNode, key_history::KeyHistory, reference::Record, schema::SchemaClient,
+    statements::KEYED_NODES,
 };
 use super::{client::Client, constraints, settle, single};
 use crate::{
     check::{Check, Violation},
+    serial::{
+        self,
+        generator::Repertoire,
+        graph::{Entity, Graph, ID, Id, Value},
+        pattern::Element,
+        single::SingleWrite,
+        statement::{
+            Projection,
+            Statement::{Read, Write},
+        },
+    },
     transactions::{
+        checker,
         data::{Content, Origin, Scalar},
         executor::Sim,
         faults,
@@ -60,26 +71,51 @@ const TRANSACTIONS: u32 = 6;
 /// What the clients of a run share.
 struct Run {
     node: SharedNode,
-    theme: Theme,
+    repertoire: Repertoire,
+    /// A run is short, so it keeps one focus.
+    focus: u64,
+    has_searches: bool,
+    /// One client creates and drops the unique key, in place of all.
+    has_schema_client: bool,
+    /// Per thousand operations.
+    single_writes: u32,
     skips_unchanged_writes: bool,
     /// Parsed statements keep their plans.
     statements: RefCell<BTreeMap<Rc<str>, Arc<Statement>>>,
     records: RefCell<BTreeMap<OperationId, Record>>,
     key_history: RefCell<KeyHistory>,
-    last_id: Cell<i64>,
+    operations: Cell<Id>,
+    /// The acknowledged writes, in the order of their replies. It only guides the draws.
+    graph: RefCell<Graph>,
+    /// The clients run, and so may the writes against them.
+    is_contended: Cell<bool>,
+    /// The statements after which a transaction has gone on, the latest last.
+    contended: RefCell<Vec<serial::statement::Statement>>,
 }
 
 impl Run {
-    fn start(operator: &Client, theme: Theme) -> Rc<Self> {
+    fn start(operator: &Client) -> Rc<Self> {
         let (sim, profile) = (&operator.sim, operator.sim.with(|world| world.profile));
+        let (swarm, has_constraints) = (operator.below(1 << 32) as u64, operator.chance(200));
+        let has_searches = !has_constraints && operator.chance(200);
+        // Seeks by a unique key take hints from a stale projection.
+        let impatience = if operator.chance(if has_constraints { 700 } else { 100 }) { 800 } else { 100 };
+        let has_one_label = has_constraints || has_searches;
         let run = Rc::new(Self {
-            node: SharedNode::new(profile.partitions as u32),
-            theme,
+            node: SharedNode::new(profile.partitions as u32, impatience),
+            repertoire: Repertoire { swarm, has_constraints, has_one_label, ..Repertoire::default() },
+            focus: operator.below(1 << 16) as u64,
+            has_searches,
+            has_schema_client: has_constraints && operator.chance(500),
+            single_writes: operator.one_of(&[0, 0, 100, 300]),
             skips_unchanged_writes: operator.chance(500),
             statements: RefCell::default(),
             records: RefCell::default(),
             key_history: RefCell::default(),
-            last_id: Cell::new(KEYED_NODES.into()),
+            operations: Cell::default(),
+            graph: RefCell::default(),
+            is_contended: Cell::default(),
+            contended: RefCell::default(),
         });
         sim.spawn(|sim| builder::run(Client::new(&sim, profile.clients + 1), run.node.clone()));
         run
@@ -89,16 +125,16 @@ impl Run {
 pub(crate) async fn run(sim: Sim) {
     let profile = sim.with(|world| world.profile);
     let operator = Client::new(&sim, profile.clients);
-    let theme = operator.one_of(&statements::THEMES);
-    let run = Run::start(&operator, theme);
+    let run = Run::start(&operator);
     load(&operator, &run).await;
     sim.with(World::enable_faults);
+    run.is_contended.set(true);
     sim.spawn(faults::run);
     sim.spawn(upgrade::run);
     let mut tasks = Vec::from_iter(
         (0..profile.clients).map(|id| sim.spawn(|sim| work(Client::new(&sim, id), Rc::clone(&run)))),
     );
-    if theme.has_unique_key && operator.chance(600) {
+    if run.has_schema_client {
         let client = Client::new(&sim, profile.clients + 2);
         tasks.push(sim.spawn(|_| schema::change_repeatedly(client, Rc::clone(&run))));
     }
@@ -114,18 +150,33 @@ pub(crate) async fn run(sim: Sim) {
         sim.sleep(100).await;
     }
     sim.with(|world| world.faults_until = world.faults_until.min(world.time));
+    run.is_contended.set(false);
     settle(&sim).await;
     operator.next_turn();
-    let audit =
-        [statements::DUMP[0], statements::DUMP[1], operator.one_of(theme.reads), statements::UNRELATED_WRITE];
-    let has_committed =
-        session::transact(&operator, &run, &audit.map(|text| run.query(&operator, text))).await;
+    if !run.has_schema_client {
+        // A client may have timed out in the middle of a change.
+        SchemaClient { client: &operator, run: &run }.resume().await;
+    }
+    let audit = run.draw(&operator, |generator| {
+        // The first two reads return the whole graph.
+        let reads = generator.audit().into_iter().enumerate();
+        let reads = reads.filter(|(at, read)| {
+            *at < 2 || generator.one_in(if matches!(read, Read(_, Projection::Count)) { 2 } else { 8 })
+        });
+        let mut statements = Vec::from_iter(reads.map(|(_, read)| read));
+        statements.extend((0..3).filter_map(|_| run.earlier_read(generator)));
+        statements.extend([generator.read(), Write(generator.blind_write(1), false)]);
+        statements
+    });
+    let has_committed = session::transact(&operator, &run, &audit).await;
     let schema = SchemaClient { client: &operator, run: &run }.audit().await;
     sim.with(|world| {
         world.require(schema);
         let keys = run.key_history.take();
-        let key_uses = keys.uses(&world.history).into_iter().map(|(position, _)| position).collect();
-        let verdict = reference::check(&world.history, &run.records.borrow(), key_uses)
+        let key_uses = keys.uses(&world.history).into_iter().map(|(position, _)| position);
+        let verdict = checker::replies(&world.history)
+            .and_then(|()| reference::check(&world.history, &run.records.borrow(), key_uses))
+            .and_then(|()| checker::admissions(&world.history))
             .and_then(|()| keys.check(&world.history));
         world.require(verdict);
         // Aborting everything would pass that check.
@@ -138,15 +189,29 @@ pub(crate) async fn run(sim: Sim) {
 }
 
 async fn load(client: &Client, run: &Run) {
-    if run.theme.has_unique_key && client.chance(700) {
+    let has_key = run.repertoire.has_constraints && client.chance(700);
+    if has_key {
         SchemaClient { client, run }.toggle_key().await;
     }
     for id in 0..KEYED_NODES {
         write_single(client, run, id, true).await;
     }
-    let nodes = std::iter::repeat_n(statements::CREATE, client.one_of(&[1, 3, 6]));
-    let texts = nodes.chain(std::iter::repeat_n(statements::LINK, client.one_of(&[1, 4])));
-    session::transact(client, run, &Vec::from_iter(texts.map(|text| run.query(client, text)))).await;
+    // Several nodes of one focus would break the key.
+    let nodes = if has_key { 1 } else { client.one_of(&[2, 2, 3, 3, 3, 6, 6, 40]) };
+    session::transact(
+        client,
+        run,
+        &run.draw(client, |generator| vec![Write(generator.create(nodes), false)]),
+    )
+    .await;
+    let links = run.draw(client, |generator| {
+        let links = (0..client.one_of(&[2, 4])).filter_map(|_| generator.connect());
+        let mut statements = Vec::from_iter(links.map(|link| Write(link, false)));
+        let index = generator.search_index();
+        statements.extend((0..2).filter(|_| run.has_searches).map(|_| generator.indexed_write(index)));
+        statements
+    });
+    session::transact(client, run, &links).await;
 }
 
 async fn work(client: Client, run: Rc<Run>) {
@@ -158,7 +223,7 @@ async fn work(client: Client, run: Rc<Run>) {
             continue;
         }
         sim.sleep(client.below(think_time.min(1_000) as usize + 1) as u64).await;
-        if client.chance(run.theme.single_writes) {
+        if client.chance(run.single_writes) {
             sim.timeout(write_single(
                 &client,
                 &run,
@@ -167,7 +232,8 @@ async fn work(client: Client, run: Rc<Run>) {
             ))
             .await;
         } else {
-            sim.timeout(session::transact(&client, &run, &run.transaction(&client))).await;
+            let queries = run.draw(&client, |generator| run.transaction(generator));
+            sim.timeout(session::transact(&client, &run, &queries)).await;
         }
     }
 }
@@ -180,9 +246,11 @@ async fn write_single(client: &Client, run: &Run, id: u8, creates: bool) {
     let (node, operation) = client
         .sim
         .with(|world| (world.directory.insert(origin.clone(), partition), world.history.operations.len()));
-    run.records.borrow_mut().insert(
-        operation,
-        Record { steps: vec![(Query::of_single_write(id, creates), None)], ..Record::default() },
-    );
+    let write = match creates {
+        true => SingleWrite::CreateNode(Entity::labelled("B").with(ID, Value::Integer(id.into()))),
+        false => SingleWrite::DeleteNode(Element { id: id.into(), cid: node.to_string() }),
+    };
+    write.run(&mut run.graph.borrow_mut(), 0);
+    run.records.borrow_mut().insert(operation, Record::Single(write));
     single::execute(client, node, if creates { Action::Create(origin) } else { Action::Delete }).await;
 }

@@ -9,7 +9,7 @@ use kotoba_isolation::replay::Transcript;
 use super::{
     Client, Run,
     session::{Session, transact},
-    statements::{PLAIN, Query},
+    statements::Query,
 };
 use crate::{
     check::Verdict,
@@ -33,7 +33,7 @@ struct Pair {
 
 pub(crate) async fn run(sim: Sim) {
     let client = Client::new(&sim, sim.with(|world| world.profile.clients));
-    let (run, mut model) = (Run::start(&client, PLAIN), Model::default());
+    let (run, mut model) = (Run::start(&client), Model::default());
     let graph = Generator::new(&tape(&mut random(&client))).graph();
     Expected::after(&mut model, &graph).expect("the graph is small");
     transact(&client, &run, &[query(&graph.to_string())]).await;
@@ -55,7 +55,7 @@ fn tape(random: &mut fastrand::Rng) -> Vec<u8> {
 }
 
 fn query(text: &str) -> Query {
-    Query { text: text.into(), parameters: parameters() }
+    Query { text: text.into(), parameters: parameters(), meaning: None }
 }
 
 /// `None` if the statement fails, or its outcome is not defined.

@@ -59,7 +59,7 @@ impl SchemaClient<'_> {
         let index = Index {
             name: NAME.into(),
             label: "A".into(),
-            properties: vec!["u".into()],
+            properties: vec!["x".into()],
             is_unique: true,
             is_required: false,
             progress: 0.0,
@@ -74,7 +74,7 @@ impl SchemaClient<'_> {
         self.resume().await;
     }
 
-    async fn resume(&self) {
+    pub(super) async fn resume(&self) {
         let catalogue = self.run.node.state().catalogue.clone();
         if let Err(error) = change::resume(self, &catalogue).await {
             assert_eq!(error.code(), ErrorCode::Constraint, "a schema change has failed: {error}");

@@ -10,22 +10,24 @@ use kotoba_isolation::{
     constraints::catalogue::Rule,
     replay::Transcript,
 };
-use kotoba_query::{Context, Error, Statement, Summary, Value};
+use kotoba_query::{Context, Counters, Error, Graph, Map, Statement, Summary, Value};
 
 use super::{
-    Client, Run,
-    environment::Mailbox,
-    memory::with_refusals,
-    reference::{Output, Record, execute},
-    schema,
+    Client, Run, environment::Mailbox, memory::with_refusals, reference::Record, rival, schema,
     statements::Query,
 };
-use crate::transactions::{
-    faults,
-    history::{Kind, OperationId},
-    node::{commit::Commit, supervisor::Unlimited},
-    workload::transaction::End,
-    world::World,
+use crate::{
+    serial::{
+        history::{Ending, Step},
+        output::Output,
+    },
+    transactions::{
+        faults,
+        history::{Kind, OperationId},
+        node::{commit::Commit, supervisor::Unlimited},
+        workload::transaction::End,
+        world::World,
+    },
 };
 
 /// One attempt of a transaction.
@@ -44,9 +46,24 @@ pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> b
     session.transaction.set_autocommit(queries.len() == 1);
     for (result, query) in (0..).zip(queries) {
         client.sim.sleep(client.one_of(&[0, 0, 0, 200, 800])).await;
+        // The last statement is mostly an unrelated write.
+        let contended = query
+            .meaning
+            .as_ref()
+            .map(|(_, statement)| statement)
+            .filter(|_| result + 1 < queries.len() as u64);
+        if let Some(statement) = contended {
+            rival::overtake(client, run, statement).await;
+        }
         let Some((rows, summary)) = session.run(result, query, &mut transcript).await else { return false };
-        steps.push((query.clone(), Some(Output::of(&rows, &summary))));
-        session.record(&steps);
+        if let Some((_, statement)) = &query.meaning {
+            steps.push((statement.clone(), Some(Output::of(statement, &rows, growth(&summary.counters)))));
+        }
+        session.record(query, &steps);
+        if let Some(statement) = contended {
+            run.contended.borrow_mut().push(statement.clone());
+            rival::interfere(client, run, statement).await;
+        }
     }
     let age = session.transaction.attempt().age;
     client.sim.sleep(client.one_of(&[0, 0, 300, 1_000])).await;
@@ -68,10 +85,29 @@ pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> b
                 return false;
             }
         }
-        session.record(&steps);
+        session.record(&queries[0], &steps);
         end = session.commit().await;
     }
+    for (operation, statement) in
+        queries.iter().flat_map(|query| &query.meaning).filter(|_| end == End::Committed)
+    {
+        _ = statement.run(&mut run.graph.borrow_mut(), *operation);
+    }
     end == End::Committed
+}
+
+pub(crate) async fn execute(
+    statement: &Statement,
+    graph: impl Graph,
+    parameters: &Map,
+) -> Result<(Vec<Vec<Value>>, Summary), Error> {
+    let mut cursor = statement.run(graph, parameters.clone(), Context::default()).await?;
+    Ok((cursor.next(usize::MAX).await?, cursor.finish().await?.0))
+}
+
+fn growth(counters: &Counters) -> i64 {
+    (counters.nodes_created + counters.relationships_created).cast_signed()
+        - (counters.nodes_deleted + counters.relationships_deleted).cast_signed()
 }
 
 /// Scans a fresh snapshot for a violation of a constraint.
@@ -124,9 +160,9 @@ impl<'a> Session<'a> {
         let mut transaction =
             Transaction::new(mailbox.clone(), Arc::new(Unlimited::default()), snapshot, options);
         if let Some(pin) = transaction.expect_projection() {
-            let mut node = run.node.state();
+            let (demands, mut node) = (run.node.is_demanding(client), run.node.state());
             node.pins.push(Arc::downgrade(pin));
-            node.demand.extend(client.chance(500).then(|| pin.timestamp()));
+            node.demand.extend(demands.then(|| pin.timestamp()));
         }
         Self { client, run, id, mailbox, transaction }
     }
@@ -186,26 +222,32 @@ impl<'a> Session<'a> {
         transcript.on_rows(result, &rows, true);
         transcript.on_summary(result, &summary);
         let text = |_: &World| {
-            format!(
-                "operation {} at {}: {query:?} returns {:?}",
-                self.id,
-                transaction.timestamp(),
-                Output::of(&rows, &summary).rows
-            )
+            format!("operation {} at {}: {} returns {rows:?}", self.id, transaction.timestamp(), query.text)
         };
         client.sim.with(|world| world.log(crate::trace::Kind::Client, None, text));
         Some((rows, summary))
     }
 
     /// Notes what the client has seen. It must hold at the snapshot as that is now, or else at the commit.
-    fn record(&self, steps: &[(Query, Option<Output>)]) {
+    fn record(&self, query: &Query, steps: &[Step]) {
         self.client.record(self.id, |operation| operation.snapshot = Some(self.transaction.timestamp()));
-        self.run.records.borrow_mut().insert(self.id, Record { steps: steps.to_vec(), ..Record::default() });
+        if let Some((operation, _)) = query.meaning {
+            self.run
+                .records
+                .borrow_mut()
+                .insert(self.id, Record::Transaction(operation, steps.to_vec(), Ending::Aborted));
+        }
     }
 
     pub(super) async fn commit(self) -> End {
         let Self { client, run, id, mailbox, mut transaction } = self;
         schema::hold_until_dropped(client, run).await;
+        let end_with = |told| {
+            if let Some(Record::Transaction(_, _, ending)) = run.records.borrow_mut().get_mut(&id) {
+                *ending = told;
+            }
+            if told == Ending::Committed { End::Committed } else { End::RolledBack }
+        };
         let preparing = async {
             if !transaction.finish(run.skips_unchanged_writes).await? {
                 return Ok(None);
@@ -216,17 +258,21 @@ impl<'a> Session<'a> {
             }
             Ok::<_, CommitError>(Some((header.version, transaction.plan(writes, header).await?)))
         };
-        let (version, plan) = match mailbox.drive(client, with_refusals(client, preparing)).await {
+        let prepared = mailbox.drive(client, with_refusals(client, preparing)).await;
+        // The check of the constraints may move the snapshot of a transaction that has read nothing.
+        client.record(id, |operation| operation.snapshot = Some(transaction.timestamp()));
+        let (version, plan) = match prepared {
             Ok(Some(prepared)) => prepared,
-            Ok(None) => {
-                run.records.borrow_mut().entry(id).or_default().is_without_effect = true;
-                return End::Committed;
+            Ok(None) => return end_with(Ending::Committed),
+            Err(CommitError::Cluster(error)) if error.code() == ErrorCode::Constraint => {
+                return end_with(Ending::BreaksConstraint);
             }
             // A reservation was refused, or below feature level 9 a read set has outgrown its memory.
-            Err(CommitError::Cluster(error))
-                if matches!(error.code(), ErrorCode::Constraint | ErrorCode::TooLarge) =>
-            {
+            Err(CommitError::Cluster(error)) if error.code() == ErrorCode::TooLarge => {
                 return End::RolledBack;
+            }
+            Err(CommitError::Refused(failure)) if failure.message.contains("still has relationships") => {
+                return end_with(Ending::StillConnected);
             }
             Err(CommitError::Refused(failure))
                 if failure.code == Error::MEMORY && may_lack_memory(client) =>

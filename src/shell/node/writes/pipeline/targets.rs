@@ -1,8 +1,4 @@
-//! Checks the target nodes of edges, which may be in other partitions.
-//!
-//! Before an edge is written, a check reads the target's generation. A second check follows the write if a transaction may have deleted the
-//! target without seeing the edge. Such a transaction has a timestamp up to the edge's, and locked the target before it got that timestamp.
-//! So if the edge's timestamp was known before the first check, that check has seen the lock, and no second one is needed.
+//! Batches the [checks of edges' targets](kotoba_graph::read::target) by partition.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +6,10 @@ use std::{
 };
 
 use kotoba_db_cluster_proto::v1::{self, ClientResponse};
-use kotoba_graph::{Cid, read::target::UNDECIDED};
+use kotoba_graph::{
+    Cid, Generation,
+    read::target::{TargetCheck, TargetState, UNDECIDED},
+};
 use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
@@ -29,9 +28,7 @@ pub(super) struct TargetChecks {
 pub(super) struct Target {
     node: Cid,
     partition: PartitionId,
-    generation: u64,
-    /// The highest issued timestamp before the generation was read.
-    known: Timestamp,
+    check: TargetCheck,
     /// The response, held back during the second check.
     pub(super) written: Option<ClientResponse>,
 }
@@ -50,11 +47,8 @@ impl Pipeline {
     /// Responds to an applied write, after a second check if it needs one.
     pub(super) fn confirm_target(&mut self, token: u64, response: ClientResponse) {
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
-        // Without a generation the write is a retry, which gets its first outcome.
         let needs_recheck = |target: &&mut Box<Target>| {
-            response.change() == v1::Change::Created
-                && target.generation > 0
-                && target.known.0 < response.number
+            response.change() == v1::Change::Created && target.check.needs_recheck(Timestamp(response.number))
         };
         let Some(target) = in_flight.target.as_mut().filter(needs_recheck) else {
             return self.answer(token, response);
@@ -106,13 +100,13 @@ impl Pipeline {
             } else if timestamp == 0 {
                 let command = in_flight.write.command_for_target(generation);
                 in_flight.command = Some(self.router.entry(&in_flight.write, command, known.stride_start()));
-                in_flight.target =
-                    Some(Box::new(Target { node, partition, generation, known, written: None }));
+                let check = TargetCheck { generation: Generation(generation), known };
+                in_flight.target = Some(Box::new(Target { node, partition, check, written: None }));
                 self.attempt(token);
             } else if let Some(target) = &mut in_flight.target
                 && let Some(written) = target.written.take()
             {
-                if generation <= target.generation {
+                if target.check.recheck(Generation(generation)) == TargetState::Live {
                     self.answer(token, written);
                 } else {
                     let what = format!("the edge's target {node} is deleted");

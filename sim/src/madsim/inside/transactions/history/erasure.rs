@@ -112,7 +112,7 @@ impl Historian {
         self.await_leaders().await.map(|()| Some(machine.name()))
     }
 
-    /// A store or a file that has a text. The store's own file is redb's here, which is not scrubbed.
+    /// A store or a file that has a text. The store's own file is left out, because it is not the default store's.
     fn find(&self, secret: &str) -> Option<String> {
         let has = |bytes: &[u8]| contains(bytes, secret);
         self.cluster.nodes().iter().find_map(|node| {

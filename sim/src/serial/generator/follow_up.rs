@@ -1,4 +1,4 @@
-//! Statements that are aimed at an earlier one: reads of what it has written, and writes that change what it has read.
+//! Statements that follow from an earlier one: reads of what it has written, and writes that change what it has read.
 
 use super::{Generator, TYPES, VALUES};
 use crate::serial::{
@@ -11,7 +11,7 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     /// A write that probably changes a statement's result.
     pub(crate) fn write_against(&mut self, statement: &Statement) -> Statement {
         let (pattern, change) = match statement {
-            Statement::Read(pattern, Projection::Property(name)) => {
+            Statement::Read(pattern, Projection::Property(name) | Projection::First { name, .. }) => {
                 (pattern.clone(), Change::Set(name, Some(self.any(&VALUES))))
             }
             Statement::Read(pattern, _) => (pattern.clone(), self.set()),
@@ -39,19 +39,18 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
                 Pattern::Relationships(from, hop)
                 | Pattern::Neighbours(from, hop, _)
                 | Pattern::Paths(from, hop),
-            ) => self.link(from, &hop),
-            (3..6, Pattern::RelationshipSeek(like)) => {
-                let (from, to) = (self.elements(), self.elements());
-                Write::Link {
-                    from,
-                    to,
-                    relationship: like.with(ID, Value::Integer(self.id())),
-                    merges: false,
-                }
+            ) => {
+                let to = self.elements();
+                self.link(from, &hop, to)
             }
+            (3..6, Pattern::RelationshipSeek(like)) => self.link_like(like),
+            (3..6, Pattern::RelationshipsWithin(kind, name, bounds)) => {
+                self.link_like(Entity::labelled(kind).with(name, bounds.example()))
+            }
+            (_, Pattern::Between(from, hop, to)) => self.link(from, &hop, to),
             (_, Pattern::RelationshipScan(hop)) => {
-                let from = self.elements();
-                self.link(from, &hop)
+                let (from, to) = (self.elements(), self.elements());
+                self.link(from, &hop, to)
             }
             (_, pattern) => Write::Update { pattern, limit: 1, change },
         };
@@ -63,6 +62,7 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
         let like = match &selector {
             Selector::Like(like) => like.clone(),
             Selector::AnyOf(label, name, values) => Entity::labelled(label).with(name, self.any(values)),
+            Selector::Within(label, name, bounds) => Entity::labelled(label).with(name, bounds.example()),
             Selector::Parity(label, _) => Entity::labelled(label),
             Selector::Elements(_) | Selector::NumericIds(_) => {
                 return Write::Update { pattern: Pattern::Nodes(selector), limit: 1, change: self.change() };
@@ -93,8 +93,8 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     /// A new relationship that a hop follows.
-    fn link(&mut self, near: Selector, hop: &Hop) -> Write {
-        let (far, kind) = (self.elements(), self.any(if hop.types.is_empty() { &TYPES } else { &hop.types }));
+    fn link(&mut self, near: Selector, hop: &Hop, far: Selector) -> Write {
+        let kind = self.any(if hop.types.is_empty() { &TYPES } else { &hop.types });
         let is_incoming =
             hop.direction == Direction::In || hop.direction == Direction::Both && self.one_in(2);
         let (from, to) = if is_incoming { (far, near) } else { (near, far) };
@@ -104,6 +104,11 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
             relationship: Entity { labels: [kind].into(), ..self.new_relationship() },
             merges: false,
         }
+    }
+
+    fn link_like(&mut self, like: Entity) -> Write {
+        let relationship = like.with(ID, Value::Integer(self.id()));
+        Write::Link { from: self.elements(), to: self.elements(), relationship, merges: false }
     }
 
     /// Mostly a read of what a write has changed.
@@ -155,7 +160,7 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
         | Write::Create { change: Some(change), .. }
         | Write::Merge { change: Some(change), .. } = write
         {
-            if let Change::Set(changed, _) = change {
+            if let Change::Set(changed, _) | Change::Assign(changed, _) = change {
                 name = changed;
             }
             if self.one_in(2) {
