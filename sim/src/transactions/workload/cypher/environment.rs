@@ -36,8 +36,8 @@ use crate::transactions::{
 #[derive(Clone, Debug)]
 pub(super) struct SharedNode {
     partitions: u32,
-    /// Per thousand statements: those that do not wait for the projection.
-    impatience: u32,
+    /// The chance that a statement does not wait for the projection, and so reads the store.
+    no_wait_permille: u32,
     state: Arc<Mutex<NodeState>>,
 }
 
@@ -57,13 +57,13 @@ pub(super) struct NodeState {
 }
 
 impl SharedNode {
-    pub(super) fn new(partitions: u32, impatience: u32) -> Self {
-        Self { partitions, impatience, state: Arc::default() }
+    pub(super) fn new(partitions: u32, no_wait_permille: u32) -> Self {
+        Self { partitions, no_wait_permille, state: Arc::default() }
     }
 
     /// Whether a transaction asks for the projection at its snapshot.
-    pub(super) fn is_demanding(&self, client: &Client) -> bool {
-        client.chance((1_000 - self.impatience) / 2)
+    pub(super) fn requests_projection(&self, client: &Client) -> bool {
+        client.chance((1_000 - self.no_wait_permille) / 2)
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, NodeState> {
@@ -142,7 +142,7 @@ impl Mailbox {
                     reader.read_all(&requests, blocks).await.expect("nothing is collected in these runs");
                 *lock(&self.response) = (responses, reader.admitted);
             }
-            Some(Request::Round(timestamp)) if !client.chance(self.node.impatience) => {
+            Some(Request::Round(timestamp)) if !client.chance(self.node.no_wait_permille) => {
                 self.node.state().demand.insert(timestamp);
                 while !self.node.has_reached(timestamp) {
                     client.sim.sleep(10).await;

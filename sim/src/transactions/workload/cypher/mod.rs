@@ -3,7 +3,7 @@
 //! | module | role |
 //! |---|---|
 //! | `statements` | draws transactions |
-//! | `rival` | writes against what an open transaction has read or written |
+//! | `conflicts` | writes against what an open transaction has read or written |
 //! | `session` | runs a transaction as a node does: with restarts and replays |
 //! | `schema`, `key_history` | create and drop a unique key, and check when it is enforced |
 //! | `shared_reads` | readers that share a snapshot on a single node |
@@ -11,16 +11,16 @@
 //! | `memory` | refuses memory reservations |
 //! | `builder`, `index` | advance the projection and the search indexes |
 //! | `pairs` | a workload without faults: one write during each transaction |
-//! | `reference` | hands the history to the serial replay |
+//! | `records` | hands the history to the serial replay |
 
 mod builder;
+mod conflicts;
 mod environment;
 mod index;
 mod key_history;
 mod memory;
 pub(crate) mod pairs;
-mod reference;
-mod rival;
+mod records;
 mod schema;
 pub(crate) mod session;
 mod shared_reads;
@@ -36,7 +36,7 @@ use std::{
 use kotoba_query::Statement;
 
 use self::{
-    environment::SharedNode, key_history::KeyHistory, reference::Record, schema::SchemaClient,
+    environment::SharedNode, key_history::KeyHistory, records::Record, schema::SchemaClient,
     statements::KEYED_NODES,
 };
 use super::{client::Client, constraints, settle, single};
@@ -75,7 +75,7 @@ struct Run {
     /// A run is short, so it keeps one focus.
     focus: u64,
     has_searches: bool,
-    /// One client creates and drops the unique key, in place of all.
+    /// A dedicated client creates and drops the unique key. Otherwise any client may.
     has_schema_client: bool,
     /// Per thousand operations.
     single_writes: u32,
@@ -87,7 +87,7 @@ struct Run {
     operations: Cell<Id>,
     /// The acknowledged writes, in the order of their replies. It only guides the draws.
     graph: RefCell<Graph>,
-    /// The clients run, and so may the writes against them.
+    /// Conflicting writes are injected, which must not happen during the load or the audit.
     is_contended: Cell<bool>,
     /// The statements after which a transaction has gone on, the latest last.
     contended: RefCell<Vec<serial::statement::Statement>>,
@@ -99,10 +99,11 @@ impl Run {
         let (swarm, has_constraints) = (operator.below(1 << 32) as u64, operator.chance(200));
         let has_searches = !has_constraints && operator.chance(200);
         // Seeks by a unique key take hints from a stale projection.
-        let impatience = if operator.chance(if has_constraints { 700 } else { 100 }) { 800 } else { 100 };
+        let no_wait_permille =
+            if operator.chance(if has_constraints { 700 } else { 100 }) { 800 } else { 100 };
         let has_one_label = has_constraints || has_searches;
         let run = Rc::new(Self {
-            node: SharedNode::new(profile.partitions as u32, impatience),
+            node: SharedNode::new(profile.partitions as u32, no_wait_permille),
             repertoire: Repertoire { swarm, has_constraints, has_one_label, ..Repertoire::default() },
             focus: operator.below(1 << 16) as u64,
             has_searches,
@@ -175,7 +176,7 @@ pub(crate) async fn run(sim: Sim) {
         let keys = run.key_history.take();
         let key_uses = keys.uses(&world.history).into_iter().map(|(position, _)| position);
         let verdict = checker::replies(&world.history)
-            .and_then(|()| reference::check(&world.history, &run.records.borrow(), key_uses))
+            .and_then(|()| records::check(&world.history, &run.records.borrow(), key_uses))
             .and_then(|()| checker::admissions(&world.history))
             .and_then(|()| keys.check(&world.history));
         world.require(verdict);

@@ -13,7 +13,7 @@ use kotoba_isolation::{
 use kotoba_query::{Context, Counters, Error, Graph, Map, Statement, Summary, Value};
 
 use super::{
-    Client, Run, environment::Mailbox, memory::with_refusals, reference::Record, rival, schema,
+    Client, Run, conflicts, environment::Mailbox, memory::with_refusals, records::Record, schema,
     statements::Query,
 };
 use crate::{
@@ -53,7 +53,7 @@ pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> b
             .map(|(_, statement)| statement)
             .filter(|_| result + 1 < queries.len() as u64);
         if let Some(statement) = contended {
-            rival::overtake(client, run, statement).await;
+            conflicts::overtake(client, run, statement).await;
         }
         let Some((rows, summary)) = session.run(result, query, &mut transcript).await else { return false };
         if let Some((_, statement)) = &query.meaning {
@@ -62,7 +62,7 @@ pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> b
         session.record(query, &steps);
         if let Some(statement) = contended {
             run.contended.borrow_mut().push(statement.clone());
-            rival::interfere(client, run, statement).await;
+            conflicts::interfere(client, run, statement).await;
         }
     }
     let age = session.transaction.attempt().age;
@@ -160,7 +160,7 @@ impl<'a> Session<'a> {
         let mut transaction =
             Transaction::new(mailbox.clone(), Arc::new(Unlimited::default()), snapshot, options);
         if let Some(pin) = transaction.expect_projection() {
-            let (demands, mut node) = (run.node.is_demanding(client), run.node.state());
+            let (demands, mut node) = (run.node.requests_projection(client), run.node.state());
             node.pins.push(Arc::downgrade(pin));
             node.demand.extend(demands.then(|| pin.timestamp()));
         }

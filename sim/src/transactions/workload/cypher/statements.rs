@@ -8,7 +8,7 @@ use kotoba_db_cluster::graph::{
 };
 use kotoba_query::Map;
 
-use super::{Client, Run, rival};
+use super::{Client, Run, conflicts};
 use crate::{
     serial::{
         generator::{Generator, Known},
@@ -66,10 +66,10 @@ impl Run {
         }
         let (shape, mut last_write) =
             (SHAPES[generator.alternative("shape", &[2, 2, 7, 1, 1, 2, 1, 1, 1, 1])], None::<Write>);
-        let rival = self.contended.borrow().last().cloned().filter(|_| generator.one_in(2));
+        let concurrent = self.contended.borrow().last().cloned().filter(|_| generator.one_in(2));
         let statement = |kind| {
             let searches = self.has_searches && !generator.one_in(4);
-            let statement = match (kind, &rival) {
+            let statement = match (kind, &concurrent) {
                 ('r', _)
                     if generator.one_in(5)
                         && let Some(read) = self.earlier_read(generator) =>
@@ -82,7 +82,9 @@ impl Run {
                 }
                 ('r', _) => self.with_rows(|| generator.read()),
                 ('n', _) => self.without_effect(|| Statement::Write(generator.assignment(), false)),
-                ('w', Some(rival)) if last_write.is_none() => rival::write_against(self, generator, rival),
+                ('w', Some(concurrent)) if last_write.is_none() => {
+                    conflicts::write_against(self, generator, concurrent)
+                }
                 ('w', _) if searches => {
                     let index = generator.search_index();
                     generator.indexed_write(index)
@@ -136,7 +138,7 @@ fn known(world: &World) -> Known {
             intact(read::live_of_kind(&replica.store, replica.group, None, &Page::first(1_000))).items
         {
             let Some(&graph::Value::Int(id)) = entity.properties.get(ID) else { continue };
-            // The default of a statement's context.
+            // Statements run with the default context, whose element ids are hexadecimal and not CIDs.
             let element_id = join(entity.cid.digest().map(|byte| format!("{byte:02x}")), "");
             match entity.detail {
                 Detail::Edge(_) => known.relationships.insert(id, element_id),
