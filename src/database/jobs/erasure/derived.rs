@@ -96,6 +96,11 @@ impl Jobs<'_> {
             }
         }
         let directory = node.directory();
+        // The lineage has gone with the database, so an empty result would be no proof that the entities are gone.
+        if directory.is_purged(id) {
+            let what = "the database was destroyed during the erasure; next: repeat the erasure in its source and its branches";
+            return Err(ClusterError::new(ErrorCode::DatabaseNotFound, what));
+        }
         let entities = requests.iter().flat_map(|request| &request.targets).filter_map(Target::identity);
         let entities = Vec::from_iter(entities.collect::<BTreeSet<_>>());
         for relative in directory.relatives(id) {
