@@ -397,7 +397,7 @@ async fn a_node_of_another_label_with_the_same_value_is_not_read_by_a_look_up() 
         (format!("{find} SET a.x = 3"), "SET b.y = 3", None),
         // Unless it is read for itself, before or afterwards, or comes to have the label.
         (
-            format!("MATCH (b:B {{id: 1}}) WITH b {find} SET a.x = b.y"),
+            format!("MATCH (b:B {{id: 1}}) WITH b {find} SET a.x = 10 + b.y"),
             "SET b.y = 4",
             Some(ErrorCode::Conflict),
         ),

@@ -180,6 +180,7 @@ async fn a_write_conflicts_at_the_boundary_of_a_predicate_and_not_beside_it() {
     for partitions in [1, 4] {
         let (cluster, bolt) = start(3, partitions, &[]).await;
         let mut admin = driver(&bolt[0]);
+        set(&bolt[0], "skip_unchanged_writes", false);
         for (case, [statement, independent, twin]) in [cases; 2].concat().into_iter().enumerate() {
             if case == cases.len() {
                 set(&bolt[0], "replay_transactions", false);

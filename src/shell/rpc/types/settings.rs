@@ -21,7 +21,7 @@ pub const SETTINGS: [(&str, &str); 7] = [
     (DEFER_UNIQUENESS, "false"),
     (REBUILD_AFTER, "5m"),
     (REPLAY, "true"),
-    (SKIP_UNCHANGED, "false"),
+    (SKIP_UNCHANGED, "true"),
     (KEEP_DROPPED, "24h"),
     (EDITION, "community"),
     (DEFAULT_RETENTION, "forever"),
