@@ -1,7 +1,6 @@
 //! `changes`, `erase` and `retention`.
 
 use std::{
-    fmt::Write as _,
     io::{self, Write as _},
     path::{Path, PathBuf},
     process::ExitCode,
@@ -17,7 +16,10 @@ use kotoba_query::{self as query, Map, Value};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::QueryOptions,
-    wire::{errors, json::to_json},
+    wire::{
+        errors,
+        json::{AsJson, to_json},
+    },
 };
 use serde_json::Value as Json;
 
@@ -49,7 +51,7 @@ pub(super) struct ChangesArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct EraseArgs {
-    /// The CIDs (element ids) of nodes and edges, or the keys of nodes. Each command rewrites all tables, so name many at once.
+    /// The CIDs (element ids) of nodes and edges, or the keys of nodes. Each command rewrites the database's tables, so name many at once.
     #[arg(value_name = "CID|KEY", required = true)]
     entities: Vec<String>,
     /// Keeps the current versions, and all relationships.
@@ -80,6 +82,7 @@ pub(super) async fn changes(args: ChangesArgs) -> Result<ExitCode, ClusterError>
     let saved = args.cursor_file.as_deref().map(read_cursor).transpose()?.flatten();
     let mut changes = connect(args.connect).await?.changes(saved.or(args.from).as_deref(), args.follow);
     let printing = async {
+        let mut text = Vec::new();
         loop {
             let page = match changes.next().await {
                 Ok(Some(page)) => page,
@@ -90,13 +93,13 @@ pub(super) async fn changes(args: ChangesArgs) -> Result<ExitCode, ClusterError>
                 }
                 Err(error) => return Err(error),
             };
-            let lines = page.into_iter().map(|change| to_json(&Value::Map(Arc::new(change))));
-            let text = lines.fold(String::new(), |mut text, line| {
-                writeln!(text, "{line}").expect("a string has room");
-                text
-            });
+            text.clear();
+            for change in &page {
+                serde_json::to_writer(&mut text, &AsJson(change)).expect("every value has a JSON form");
+                text.push(b'\n');
+            }
             // The cursor must not advance past changes that were not written out.
-            if let Err(error) = io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
+            if let Err(error) = io::stdout().write_all(&text).and_then(|()| io::stdout().flush()) {
                 return output::whole(Err(error)).map(|()| ExitCode::SUCCESS);
             }
             args.cursor_file.iter().try_for_each(|path| write_cursor(path, changes.cursor()))?;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use kotoba_graph::Cid;
-use kotoba_query::{Map, Value, temporal};
+use kotoba_query::{Map, Node, Relationship, Value, temporal};
+use serde::{Serialize, Serializer, ser::SerializeMap as _};
 use serde_json::{Value as Json, json};
 
 pub fn from_json(json: Json) -> Value {
@@ -24,44 +25,74 @@ pub fn from_json(json: Json) -> Value {
 }
 
 pub fn to_json(value: &Value) -> Json {
-    let cid = |digest| Json::from(Cid::from_digest(digest).to_string());
-    match value {
-        Value::Null => Json::Null,
-        Value::Boolean(truth) => (*truth).into(),
-        Value::Integer(number) => (*number).into(),
-        // JSON has only finite numbers.
-        Value::Float(number) if number.is_finite() => (*number).into(),
-        Value::Float(number) => number.to_string().into(),
-        Value::String(text) => text.as_ref().into(),
-        Value::Bytes(bytes) => data_encoding::BASE64.encode(bytes).into(),
-        Value::List(items) => items.iter().map(to_json).collect(),
-        Value::Map(entries) => map(entries),
-        Value::Point(point) => json!({ "srid": point.srid, "x": point.x, "y": point.y, "z": point.z }),
-        Value::Node(node) => json!({
-            "cid": cid(node.id.0),
-            "labels": node.labels.iter().map(Arc::as_ref).collect::<Vec<&str>>(),
-            "properties": map(&node.properties),
-        }),
-        Value::Relationship(relationship) => json!({
-            "cid": cid(relationship.id.0),
-            "type": relationship.kind.as_ref(),
-            "start": cid(relationship.start.0),
-            "end": cid(relationship.end.0),
-            "properties": map(&relationship.properties),
-        }),
-        Value::Path(path) => {
-            let nodes = path.nodes.iter().map(|node| to_json(&Value::Node(Arc::clone(node))));
-            let steps = path.relationships.iter().map(|step| to_json(&Value::Relationship(Arc::clone(step))));
-            json!({ "nodes": nodes.collect::<Vec<_>>(), "relationships": steps.collect::<Vec<_>>() })
+    serde_json::to_value(AsJson(value)).expect("every value has a JSON form")
+}
+
+/// Serializes a value or a part of one like [`to_json`], with sorted keys, and without building a tree.
+#[derive(Debug)]
+pub struct AsJson<'v, T>(pub &'v T);
+
+impl Serialize for AsJson<'_, Value> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::Null => out.serialize_unit(),
+            Value::Boolean(truth) => truth.serialize(out),
+            Value::Integer(number) => number.serialize(out),
+            // JSON has only finite numbers.
+            Value::Float(number) if number.is_finite() => number.serialize(out),
+            Value::Float(number) => out.collect_str(number),
+            Value::String(text) => out.serialize_str(text),
+            Value::Bytes(bytes) => data_encoding::BASE64.encode(bytes).serialize(out),
+            Value::List(items) => out.collect_seq(items.iter().map(AsJson)),
+            Value::Map(entries) => AsJson::<Map>(entries).serialize(out),
+            Value::Point(point) => {
+                json!({ "srid": point.srid, "x": point.x, "y": point.y, "z": point.z }).serialize(out)
+            }
+            Value::Node(node) => AsJson::<Node>(node).serialize(out),
+            Value::Relationship(relationship) => AsJson::<Relationship>(relationship).serialize(out),
+            Value::Path(path) => {
+                let mut map = out.serialize_map(Some(2))?;
+                map.serialize_entry(
+                    "nodes",
+                    &Vec::from_iter(path.nodes.iter().map(|node| AsJson::<Node>(node))),
+                )?;
+                let steps = path.relationships.iter().map(|step| AsJson::<Relationship>(step));
+                map.serialize_entry("relationships", &Vec::from_iter(steps))?;
+                map.end()
+            }
+            value => temporal::to_text(value).serialize(out),
         }
-        value => temporal::to_text(value).into(),
     }
 }
 
-fn map(entries: &Map) -> Json {
-    entries
-        .iter()
-        .map(|(name, value)| (name.to_string(), to_json(value)))
-        .collect::<serde_json::Map<_, _>>()
-        .into()
+impl Serialize for AsJson<'_, Map> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_map(self.0.iter().map(|(name, value)| (&**name, AsJson(value))))
+    }
+}
+
+impl Serialize for AsJson<'_, Node> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut map = out.serialize_map(Some(3))?;
+        map.serialize_entry("cid", &cid(self.0.id.0))?;
+        map.serialize_entry("labels", &self.0.labels)?;
+        map.serialize_entry("properties", &AsJson(&self.0.properties))?;
+        map.end()
+    }
+}
+
+impl Serialize for AsJson<'_, Relationship> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut map = out.serialize_map(Some(5))?;
+        map.serialize_entry("cid", &cid(self.0.id.0))?;
+        map.serialize_entry("end", &cid(self.0.end.0))?;
+        map.serialize_entry("properties", &AsJson(&self.0.properties))?;
+        map.serialize_entry("start", &cid(self.0.start.0))?;
+        map.serialize_entry("type", &self.0.kind)?;
+        map.end()
+    }
+}
+
+fn cid(digest: [u8; 32]) -> String {
+    Cid::from_digest(digest).to_string()
 }
