@@ -20,7 +20,7 @@ OWNERS = {
     "kernel": r"\[k\]",
     "our code": r"kotoba_db_cluster::",
     "gRPC, HTTP/2, protobuf, tokio": r"\b(h2|hyper|http|tonic|tower|axum|prost|tokio|mio|slab|kotoba_db_cluster_proto)\w*::",
-    "hashes and tables": r"blake3|crc32|xxhash|lsm_tree|lz4|byteview|quick_cache",
+    "hashes and tables": r"blake3|crc32|xxhash|lz4|quick_cache",
     "allocating and copying": r" _?mi_|__rust_|memmove|memcpy|memset|bytes::",
     "other libraries": r"",
 }

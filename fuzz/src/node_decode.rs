@@ -2,6 +2,8 @@
 //!
 //! The input edits a valid sample under a renewed checksum. What is accepted is then used as the node would use it.
 
+mod tables;
+
 use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
@@ -25,6 +27,7 @@ pub const SITUATIONS: &[&str] = &[
     "a header",
     "a queue",
     "a refusal",
+    "a store",
     "a vector index",
     "an identity",
     "a page's cursor",
@@ -50,6 +53,7 @@ pub fn run(bytes: &[u8]) -> Situations {
         (page_cursor, "a page's cursor"),
         (point_in_time, "a point in time"),
         (header, "a header"),
+        (tables::store, "a store"),
     ];
     let (decode, situation) = decoders[choices.place(decoders.len())];
     let scratch = tempfile::tempdir().expect("there is a temporary directory");

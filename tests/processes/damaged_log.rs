@@ -35,7 +35,7 @@ async fn one_partition_heals_with_damaged_tables_on_two_of_three_nodes() {
     }
     for (node, eighths) in [(0, 1..2), (1, 3..4)] {
         assert_eq!(cluster.terminate(node).await, 0);
-        flip_bytes_of_the_largest(&cluster.nodes[node].data_dir.join("tables/1/tables"), eighths);
+        flip_bytes_of_the_largest(&cluster.nodes[node].data_dir.join("tables"), eighths);
     }
     (0..2).for_each(|node| cluster.launch(node));
     eventually("two repaired replicas", WAIT_TIMEOUT, async || {
@@ -184,7 +184,7 @@ async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
     assert_eq!(cluster.terminate(0).await, 0);
     load.until_more(None, 20).await;
     cluster.kill(1);
-    flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables/1/tables"), 2..4);
+    flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables"), 2..4);
     flip_a_byte_of(MARK, &cluster.nodes[1].data_dir.join("wal"));
     (0..2).for_each(|node| cluster.launch(node));
     load.until_more(None, 20).await;
@@ -205,14 +205,14 @@ async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
     cluster.finish();
 }
 
-/// The damage spans whole partitions, so also the rows that a node reads of each when it starts.
+/// The node meets some of the damage when it starts. Only a reader meets the rest, and nothing is written to those partitions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_meets_a_damaged_table_while_it_starts_goes_on_and_heals() {
     let mut cluster = start_keeping(3, 4).await;
     let imported = cluster.import_graph().await;
     cluster.until_caught_up(0).await;
     assert_eq!(cluster.terminate(0).await, 0);
-    flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables/1/tables"), 1..6);
+    flip_bytes_of_the_largest(&cluster.nodes[0].data_dir.join("tables"), 1..6);
     cluster.launch(0);
     cluster.until_serving().await;
     eventually("a replaced replica", WAIT_TIMEOUT, async || {

@@ -302,11 +302,11 @@ fn add_noise(store: &TablesStore, group: u8, number: u8, bytes: usize) {
     let mut row = vec![0; bytes];
     StdRng::seed_from_u64(number.into()).fill(&mut row[..]);
     let mut batch = Batch::new();
-    batch.insert(vec![0, 0, 0, group, number], row);
+    batch.insert(vec![0, 0, 0, group, 0, number], row);
     store.commit(batch).expect("memory has room");
 }
 
-/// The manifest has room for a limited number of tables that are not merged.
+/// Flushes wait once a family has too many runs.
 fn the_disk_is_full_when_only_a_merge_could_help_and_has_no_room() {
     let directory = tempfile::tempdir().expect("there is room");
     let work = || {
@@ -332,33 +332,6 @@ fn the_disk_is_full_when_only_a_merge_could_help_and_has_no_room() {
     disk::watch(directory.path(), 1, u32::MAX, |_| {}, work);
 }
 
-/// The next start adopts the tables that replace damaged ones as soon as they have their final name.
-fn nothing_is_written_to_tables_that_others_have_replaced() {
-    let directory = tempfile::tempdir().expect("there is room");
-    let root = directory.path().canonicalize().expect("it exists");
-    let work = || {
-        let store = open_default(&root).expect("the directory is usable");
-        add_noise(&store, 1, 0, 100_000);
-        store.persist().expect("the disk works");
-        let mut tables = root.join("1/tables").read_dir().expect("there are tables");
-        let table = tables.next().expect("there is one").expect("it has a name").path();
-        let mut bytes = std::fs::read(&table).expect("it can be read");
-        bytes[50_000] ^= 1;
-        std::fs::write(table, bytes).expect("there is room");
-        let (renamed, mut times) = (root.clone(), 0..2);
-        disk::refuse(move |path| path == renamed && times.next().is_some());
-        assert!(rows(&store).is_err(), "the damage is noticed");
-        add_noise(&store, 2, 0, 1);
-        store.persist().expect("the disk works");
-        eventually("the name of the new tables is not durable", || disk::refused() > 0);
-        add_noise(&store, 2, 1, 1);
-        eventually("a later row is durable", || store.persist().is_ok());
-    };
-    disk::watch(&root, 1, u32::MAX, |_| {}, work);
-    let store = open_default(&root).expect("it opens again");
-    assert!(rows(&store).is_ok_and(|rows| rows.contains_key(&vec![0, 0, 0, 2, 1])), "a durable row is lost");
-}
-
 /// Only one disk can be watched at a time.
 fn alone() -> std::sync::MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
@@ -369,7 +342,6 @@ fn alone() -> std::sync::MutexGuard<'static, ()> {
 fn a_full_disk_loses_nothing() {
     let _alone = alone();
     what_finds_no_room_takes_none();
-    nothing_is_written_to_tables_that_others_have_replaced();
 }
 
 #[test]
@@ -402,44 +374,42 @@ fn the_store_opens_after_every_loss_of_power() {
     println!("the store was sound after {sound} losses of power");
 }
 
-/// A failed flush may leave `current` pointing to its manifest. A compaction that ends next writes a manifest of the same name.
+/// After the rename of a manifest, a failed flush of the directory leaves either manifest on disk. So both must keep their files.
 #[test]
-fn a_compaction_does_not_overwrite_the_manifest_of_a_failed_flush() {
+fn a_compaction_whose_manifest_may_be_on_disk_keeps_its_files() {
     let _alone = alone();
     let faults = Arc::new(Mutex::new(Vec::new()));
     for seed in 1..=4 {
         let directory = tempfile::tempdir().expect("there is room");
+        let root = directory.path().canonicalize().expect("it exists");
         let (found, is_failing) = (Arc::clone(&faults), Arc::new(AtomicBool::new(false)));
         let is_checked = Arc::clone(&is_failing);
         let open_image = move |image: &Path| {
             if is_checked.load(SeqCst) {
-                found.lock().expect("no thread panics with it").extend(open_default(image).err());
+                let rows =
+                    open_default(image).map_err(|error| error.to_string()).and_then(|store| rows(&store));
+                found.lock().expect("no thread panics with it").push(rows.map(|rows| rows.len()));
             }
         };
-        disk::watch(directory.path(), seed, 1, open_image, || {
-            let store = open_default(directory.path()).expect("the directory is usable");
-            // The last table starts a compaction, and its many rows keep that running during the next flush.
-            for table in 1..=32 {
-                let mut batch = Batch::new();
-                for row in 0..if table == 32 { 30_000_u16 } else { 1 } {
-                    batch.insert([&[0, 0, 0, 1][..], &row.to_be_bytes(), &[table]].concat(), vec![]);
-                }
-                store.commit(batch).expect("memory has room");
-                store.persist().expect("the disk works");
-            }
-            let mut refusals = 0..2;
+        disk::watch(&root, seed, 1, open_image, || {
+            let store = open_default(&root).expect("the directory is usable");
+            // Eight flushes start a compaction. Each manifest flushes the directory before and after its rename.
+            let (directory, mut flushes) = (root.clone(), 1..);
             disk::refuse(move |path| {
-                let is_refused = path.ends_with("current") && refusals.next().is_some();
+                let is_refused = path == directory && flushes.next() == Some(18);
                 is_failing.fetch_or(is_refused, SeqCst);
                 is_refused
             });
-            add_noise(&store, 2, 0, 1);
-            eventually("the flush succeeds", || store.persist().is_ok());
-            eventually("the compaction ends", || store.figures().merges > 0);
-            assert_eq!(disk::refused(), 2, "the update and its rollback have failed");
+            for table in 0..8 {
+                add_noise(&store, 1, table, 1);
+                store.persist().expect("the disk works");
+            }
+            eventually("the compaction is repeated", || store.figures().merges > 0);
+            assert_eq!(disk::refused(), 1);
         });
     }
-    assert_eq!(*faults.lock().expect("no thread panics with it"), []);
+    let faults = faults.lock().expect("no thread panics with it");
+    assert!(faults.len() > 4 && faults.iter().all(|rows| *rows == Ok(8)), "{faults:?}");
 }
 
 /// The control: the checks must catch a store whose own journal is flushed only now and then, as in release 0.1.

@@ -135,7 +135,7 @@ impl<S: GraphStore> CachingStore<S> {
                     _ => timestamp >= watch.retained && watch.filters.lack_all(read_op),
                 }
         };
-        self.groups().get(&group).is_some_and(|state| lock(state).watch.as_ref().is_some_and(lacks))
+        self.states().get(&group).is_some_and(|state| lock(state).watch.as_ref().is_some_and(lacks))
     }
 
     /// Whether even a small read may pass very many rows or tombstones: to begin the watch, to fill a membership filter, or among the
@@ -145,7 +145,7 @@ impl<S: GraphStore> CachingStore<S> {
             read_op
                 .is_some_and(|read_op| watch.locked.len() > LOCKED_MAX || watch.filters.would_read(read_op))
         };
-        self.groups().get(&group).is_none_or(|state| lock(state).watch.as_ref().is_none_or(is_long))
+        self.states().get(&group).is_none_or(|state| lock(state).watch.as_ref().is_none_or(is_long))
     }
 
     /// Executes an admitted reader's request, like [`read_snapshot`](crate::read::mvcc::read_snapshot).
@@ -285,7 +285,7 @@ impl<S: GraphStore> CachingStore<S> {
 
     /// A timestamp that no version is above, if the replica is watched.
     pub fn newest_version(&self, group: GroupId) -> Option<Timestamp> {
-        lock(self.groups().get(&group)?).watch.as_ref().map(|watch| watch.newest)
+        lock(self.states().get(&group)?).watch.as_ref().map(|watch| watch.newest)
     }
 
     /// Loads a table into the row cache. Loads of one group must not overlap.
@@ -308,7 +308,7 @@ impl<S: GraphStore> CachingStore<S> {
 
     /// The size of a table, if it is in the row cache.
     pub fn cached_bytes(&self, group: GroupId, table: CachedTable) -> Option<usize> {
-        lock(self.groups().get(&group)?).watch.as_ref()?.cache.bytes(table)
+        lock(self.states().get(&group)?).watch.as_ref()?.cache.bytes(table)
     }
 
     /// Removes a table from the row cache.
@@ -362,14 +362,14 @@ impl<S: GraphStore> CachingStore<S> {
     }
 
     fn group_state(&self, group: GroupId) -> Arc<Mutex<GroupState>> {
-        let known = self.groups().get(&group).cloned();
+        let known = self.states().get(&group).cloned();
         known.unwrap_or_else(|| {
             let mut groups = self.groups.write().expect("no holder of this lock panics");
             Arc::clone(groups.get_or_insert_with(group, Arc::default))
         })
     }
 
-    fn groups(&self) -> RwLockReadGuard<'_, GroupStates> {
+    fn states(&self) -> RwLockReadGuard<'_, GroupStates> {
         self.groups.read().expect("no holder of this lock panics")
     }
 }
@@ -564,6 +564,14 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         self.store.try_persist()
     }
 
+    fn groups(&self) -> Vec<GroupId> {
+        self.store.groups()
+    }
+
+    fn damaged_groups(&self) -> Vec<GroupId> {
+        self.store.damaged_groups()
+    }
+
     fn drop_group(&self, group: GroupId) -> Result<(), StoreError> {
         let state = self.group_state(group);
         {
@@ -581,8 +589,8 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         self.store.begin_persist(all)
     }
 
-    fn scrub(&self, request: u64) -> Result<bool, StoreError> {
-        self.store.scrub(request)
+    fn scrub(&self, request: u64, erased: &dyn Fn(GroupId) -> bool) -> Result<bool, StoreError> {
+        self.store.scrub(request, erased)
     }
 
     fn is_full(&self) -> bool {

@@ -41,7 +41,7 @@ pub(crate) const OF_CONTENT: u8 = 2;
 pub(crate) const FRAME_BYTES: usize = 64 << 10;
 /// A longer frame is damaged: no row comes near this size.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
-/// A longer key is damaged. The store on disk has 16-bit key lengths, and adds a prefix of its own.
+/// A longer key is damaged: no release has stored one.
 const KEY_BYTES_MAX: usize = 60 << 10;
 const TRAILER_BYTES: usize = 24;
 const HEADER_BYTES: usize = 48;

@@ -6,8 +6,6 @@
 //! lost too; [`GraphStore::persist`] says when the log may be compacted.
 
 mod batch;
-#[cfg(feature = "tables")]
-mod key_length;
 mod memory;
 #[cfg(feature = "tables")]
 mod tables;
@@ -191,6 +189,27 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
         self.persist().map(|()| true)
     }
 
+    /// The groups that have rows, and perhaps some that had. By default it costs a seek for each, and ends at the first damaged one.
+    #[doc(hidden)]
+    fn groups(&self) -> Vec<GroupId> {
+        let view = self.view();
+        let first_from = |group: u32| {
+            let (range, mut first) = (KeyRange { start: group.to_be_bytes().into(), end: None }, None);
+            let scanned = view.scan(&range, Order::Ascending, &mut |key, _| {
+                first = key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
+                ControlFlow::Break(())
+            });
+            scanned.ok().and(first)
+        };
+        std::iter::successors(first_from(0), |group| first_from(group.0.checked_add(1)?)).collect()
+    }
+
+    /// The groups in which a read or a compaction has found damage. They are refused until they are dropped.
+    #[doc(hidden)]
+    fn damaged_groups(&self) -> Vec<GroupId> {
+        Vec::new()
+    }
+
     /// Deletes all rows of a group, which its next row recreates. A crash leaves all of them, none, or, unless the store
     /// documents otherwise, a part without the smallest keys.
     ///
@@ -215,13 +234,13 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
         false
     }
 
-    /// Advances the erasure of deleted rows from the store's files. Returns whether all rows deleted before the first call with
-    /// this `request` are gone. By default the store has no files.
+    /// Advances the erasure of deleted rows from the store's files. Returns whether the rows are gone that were deleted before the first
+    /// call with this `request`, from the `erased` groups and from those that no longer exist. By default the store has no files.
     ///
     /// # Errors
     /// Like [`GraphStore::persist`].
     #[doc(hidden)]
-    fn scrub(&self, _request: u64) -> Result<bool, StoreError> {
+    fn scrub(&self, _request: u64, _erased: &dyn Fn(GroupId) -> bool) -> Result<bool, StoreError> {
         Ok(true)
     }
 

@@ -7,9 +7,11 @@ use kotoba_consensus::raft::GroupId;
 
 use super::{
     Batch, Change, GraphStore, KeyRange, Known, Order, PersistProgress, ReadView, StoreError, StoreMetrics,
-    Visitor, batch::INLINE_BYTES_MAX, key_length,
+    Visitor, batch::INLINE_BYTES_MAX,
 };
-use crate::tables::{self, Row, ScanRange, Tables, TablesOptions, TablesStep, Value};
+use crate::tables::{
+    self, Directory, Row, ScanRange, StoreBuilder, Tables, TablesOptions, TablesStep, Value,
+};
 
 /// A graph store in a directory of its own. Clones share it.
 ///
@@ -42,6 +44,22 @@ impl TablesStore {
     /// If the directory cannot be used, is open elsewhere, or holds a damaged store.
     #[cfg(feature = "node")]
     pub fn open(directory: &Path, options: &TablesOptions) -> Result<Self, StoreError> {
+        Self::open_converting(directory, options, || Ok(()))
+    }
+
+    /// Like [`Self::open`]. If the tables are of an earlier format, `before_switch` runs after their conversion and before their removal.
+    ///
+    /// # Errors
+    /// Like [`Self::open`], or if `before_switch` fails.
+    #[cfg(feature = "node")]
+    #[doc(hidden)]
+    pub fn open_converting(
+        directory: &Path,
+        options: &TablesOptions,
+        before_switch: impl FnOnce() -> Result<(), StoreError>,
+    ) -> Result<Self, StoreError> {
+        let directory = Directory::lock(directory)?;
+        crate::migrate::tables::convert(&directory, options, before_switch)?;
         Ok(Self(Tables::open(directory, options)?))
     }
 
@@ -51,7 +69,7 @@ impl TablesStore {
     /// If the directory cannot be used, is open elsewhere, or holds a damaged store.
     #[doc(hidden)]
     pub fn open_stepped(directory: &Path, options: &TablesOptions) -> Result<Self, StoreError> {
-        Ok(Self(Tables::open_stepped(directory, options)?))
+        Ok(Self(Tables::open_stepped(Directory::lock(directory)?, options)?))
     }
 
     /// Takes one step of a store without threads.
@@ -60,33 +78,40 @@ impl TablesStore {
         self.0.step(step);
     }
 
-    /// Whether there is a store in a directory.
+    /// Whether there is a store of any format in a directory.
     ///
     /// # Errors
     /// If that cannot be determined.
+    #[cfg(feature = "node")]
     #[doc(hidden)]
     pub fn exists(directory: &Path) -> Result<bool, StoreError> {
-        Ok(tables::exists(directory)?)
+        let directory = Directory::lock(directory)?;
+        Ok(directory.has_store()? || crate::migrate::tables::exist(&directory)?)
     }
 
-    /// Creates a store from another one's rows, given in key order. A crash leaves all of them or no store.
+    /// Creates a store from the rows that `fill` adds in key order. A crash leaves all of them or no store.
     ///
     /// # Errors
-    /// If the disk fails or is full, or the rows end with an error.
+    /// If the disk fails or is full, or `fill` fails.
+    ///
+    /// # Panics
+    /// If the directory has a store.
     #[doc(hidden)]
-    pub fn import<V: AsRef<[u8]>>(
+    pub fn import<E: From<StoreError>>(
         directory: &Path,
         options: &TablesOptions,
-        rows: impl Iterator<Item = Result<(V, V), StoreError>>,
-    ) -> Result<(), StoreError> {
-        tables::import(directory, options, rows)
-    }
-
-    /// The groups that have rows, or had some.
-    #[doc(hidden)]
-    pub fn groups(&self) -> Vec<GroupId> {
-        let groups = self.0.groups().into_iter();
-        groups.filter_map(|group| group.try_into().ok().map(u32::from_be_bytes).map(GroupId)).collect()
+        fill: impl FnOnce(&mut dyn FnMut(&[u8], &[u8]) -> Result<(), StoreError>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let failed = |error: tables::Error| E::from(error.into());
+        let directory = Directory::lock(directory).map_err(failed)?;
+        assert!(
+            !directory.has_store().map_err(failed)?,
+            "{} holds a store already",
+            directory.path.display()
+        );
+        let mut builder = StoreBuilder::new(&directory, options).map_err(failed)?;
+        fill(&mut |key, value| Ok(builder.add(key, value)?))?;
+        builder.finish(&[]).map_err(failed)
     }
 
     /// Bytes on disk.
@@ -95,20 +120,14 @@ impl TablesStore {
         self.0.disk_bytes()
     }
 
-    #[cfg(test)]
-    pub(super) fn merge_now(&self) {
-        self.0.merge_now();
+    #[cfg(all(test, feature = "node"))]
+    pub(super) const fn tables(&self) -> &Tables {
+        &self.0
     }
+}
 
-    #[cfg(test)]
-    pub(super) fn newest_runs(&self) -> usize {
-        self.0.newest_runs()
-    }
-
-    #[cfg(test)]
-    pub(super) fn wait_for_merges(&self) {
-        self.0.wait_for_merges();
-    }
+fn group_of(prefix: &[u8]) -> Option<GroupId> {
+    prefix.try_into().ok().map(u32::from_be_bytes).map(GroupId)
 }
 
 fn scan_range(range: &KeyRange, order: Order) -> ScanRange<'_> {
@@ -117,23 +136,16 @@ fn scan_range(range: &KeyRange, order: Order) -> ScanRange<'_> {
 
 impl ReadView for TablesView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        if !key_length::fits(key) {
-            return Ok(None);
-        }
         Ok(self.0.get(key)?)
     }
 
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
-        let Some(range) = key_length::clamp(range) else { return Ok(()) };
-        Ok(self.0.scan(&scan_range(&range, order), visit)?)
+        Ok(self.0.scan(&scan_range(range, order), visit)?)
     }
 }
 
 impl ReadView for TablesStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        if !key_length::fits(key) {
-            return Ok(None);
-        }
         Ok(self.0.get(key)?)
     }
 
@@ -159,7 +171,6 @@ impl GraphStore for TablesStore {
     }
 
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
-        key_length::check(&batch)?;
         const { assert!(INLINE_BYTES_MAX <= tables::SMALL_VALUE_BYTES) };
         let rows = batch.changes().map(|Change { key, value, shared, before }| Row {
             key,
@@ -167,6 +178,15 @@ impl GraphStore for TablesStore {
             fresh: before == Known::Absent,
         });
         Ok(self.0.commit(rows)?)
+    }
+
+    fn groups(&self) -> Vec<GroupId> {
+        self.0.groups().iter().filter_map(|(group, _)| group_of(group)).collect()
+    }
+
+    fn damaged_groups(&self) -> Vec<GroupId> {
+        let damaged = self.0.groups().into_iter().filter(|(_, is_damaged)| *is_damaged);
+        damaged.filter_map(|(group, _)| group_of(&group)).collect()
     }
 
     fn drop_group(&self, group: GroupId) -> Result<(), StoreError> {
@@ -193,8 +213,8 @@ impl GraphStore for TablesStore {
         Ok(PersistProgress { committed, durable })
     }
 
-    fn scrub(&self, request: u64) -> Result<bool, StoreError> {
-        Ok(self.0.scrub(request)?)
+    fn scrub(&self, request: u64, erased: &dyn Fn(GroupId) -> bool) -> Result<bool, StoreError> {
+        Ok(self.0.scrub(request, &|group| group_of(group).is_none_or(erased))?)
     }
 
     fn is_full(&self) -> bool {

@@ -106,6 +106,14 @@ fn many_rows_are_cleared<S: GraphStore>(store: &S) {
     assert_eq!(all(store), [(b"y".to_vec(), b"stays".to_vec())]);
 }
 
+fn keys_may_be_long<S: GraphStore>(store: &S) {
+    let keys = [70_000, 70_001].map(|bytes| vec![7; bytes]);
+    keys.iter().for_each(|key| put(store, key, b"v"));
+    store.persist().unwrap();
+    assert_eq!(store.get(&keys[1]).unwrap().as_deref(), Some(&b"v"[..]));
+    assert_eq!(all(store), keys.map(|key| (key, b"v".to_vec())));
+}
+
 macro_rules! contract {
     ($($check:ident),+ $(,)?) => {
         mod memory_store {
@@ -128,29 +136,6 @@ contract!(
     scans_keep_to_their_range,
     views_do_not_change,
     a_groups_view_shows_the_group_as_it_was,
-    many_rows_are_cleared
+    many_rows_are_cleared,
+    keys_may_be_long
 );
-
-#[cfg(feature = "node")]
-#[test]
-fn stores_on_disk_check_the_length_of_keys() {
-    fn check(store: &impl GraphStore) {
-        let (longest, long) = (vec![7; key_length::KEY_BYTES_MAX], vec![7; 70_000]);
-        put(store, &longest, b"below");
-        put(store, &[7, 7, 7, 7, 8], b"above");
-        let mut batch = Batch::new();
-        batch.remove(longest);
-        batch.put(long.clone(), &b""[..]);
-        assert!(store.commit(batch).unwrap_err().to_string().contains("a key has 70000 bytes"));
-        store.persist().unwrap();
-        assert_eq!((store.get(&long), store.view().get(&long)), (Ok(None), Ok(None)));
-        let values = |range| -> Vec<u8> {
-            rows(store, &range, Order::Ascending, 9).into_iter().flat_map(|(_, value)| value).collect()
-        };
-        assert_eq!(values(KeyRange::prefix(&long)), b"");
-        assert_eq!(values(KeyRange { start: long.clone(), end: None }), b"above");
-        assert_eq!(values(KeyRange { start: Vec::new(), end: Some(long) }), b"below");
-        assert_eq!(values(KeyRange::prefix(&vec![u8::MAX; 70_000])), b"");
-    }
-    check(&tables::open(tempfile::tempdir().unwrap().path()));
-}

@@ -1,257 +1,133 @@
-//! Chooses compactions. The policy is tiered: a row is rewritten once per tier, however large the store is.
-//!
-//! | level | holds | is merged |
-//! |--:|---|---|
-//! | 0 | flushed tables | at 32 tables, into one run of level 2 |
-//! | 2 | runs | at 4 runs, into one run of level 4 |
-//! | 4 | runs | at 4 runs, with level 5 |
-//! | 5 | one run | at half the size of level 6, with that |
-//! | 6 | one run, without tombstones | |
-//!
-//! The library can only merge one whole level with another. So a new run is written to the empty level 1 or 3, and then moved.
-//! A *full compaction* merges all levels from the top down, which frees what deletions have left.
+//! Runs the compactions that the [scheduler](super::schedule) chooses.
 
-use std::ops::RangeInclusive;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-pub(super) const LEVELS: usize = 7;
-const LAST: u8 = 6;
-/// Flushed tables that start a compaction. Few compactions write less; a read looks into all of these tables, but their filters
-/// tell it nearly always which one to open.
-pub(super) const LEVEL_0_TABLES: usize = 32;
-const TIER_RUNS: usize = 4;
-/// A full compaction is due when one row in this many is a tombstone. Its cost is then in proportion to the deletions.
-const ROWS_PER_TOMBSTONE: u64 = 6;
-/// An idle store is compacted fully if its last level is at most this many times the rest.
-const IDLE_RATIO: u64 = 4;
+use super::{
+    Error, Store,
+    cursor::{MergingCursor, ScanRange},
+    lock,
+    manifest::Manifest,
+    run::Run,
+    schedule::{Action, RUNS_DUE, Task},
+    throttle::CompactionThrottle,
+    writer::Writer,
+};
 
-/// A compaction of a level with more bytes is long.
-const LONG_BYTES: u64 = 1 << 30;
+/// A compaction may fill the disk before it fails, so its retries back off exponentially, up to this many pauses.
+const RETRY_PAUSES_MAX: u32 = 256;
 
-/// What a level holds.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Level {
-    pub(super) runs: usize,
-    pub(super) tables: usize,
-    pub(super) bytes: u64,
-    pub(super) rows: u64,
-    pub(super) tombstones: u64,
-}
-
-/// One change of the levels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    /// Makes a level's only run the newest of the next level.
-    Move(u8),
-    /// Merges two levels into the lower one. Those between them are empty.
-    Merge { from: u8, into: u8, is_full: bool },
-}
-
-impl Step {
-    fn levels(self) -> RangeInclusive<usize> {
-        match self {
-            Self::Move(level) => level.into()..=level.into(),
-            Self::Merge { from, into, .. } => from.into()..=into.into(),
-        }
-    }
-}
-
-/// The compactions in progress. Those of different levels run side by side.
-#[derive(Debug, Default)]
-pub(super) struct Scheduler {
-    busy: [bool; LEVELS],
-    /// The level at which the running full compaction continues.
-    full: Option<u8>,
-    /// The last full compaction has failed.
-    has_failed: bool,
-    /// Counts of full compactions.
-    requested: u64,
-    begun: u64,
-    completed: u64,
-}
-
-impl Scheduler {
-    /// Requests a full compaction that begins after this call. Returns the count of [`Self::completed`] that includes it.
-    pub(super) fn request_full(&mut self) -> u64 {
-        self.requested = self.begun + 1;
-        self.requested
-    }
-
-    pub(super) const fn completed(&self) -> u64 {
-        self.completed
-    }
-
-    /// The next step, which must be [ended](Self::end). `is_idle`: hardly anything is being written.
-    pub(super) fn begin(&mut self, levels: &[Level; LEVELS], is_idle: bool) -> Option<Step> {
-        // A disk without room for a full compaction may have room for the others.
-        let yields = self.has_failed && self.tiered_step(levels).is_some();
-        if self.full.is_none() && !yields && (self.requested > self.begun || is_full_due(levels, is_idle)) {
-            (self.full, self.begun, self.has_failed) = (Some(0), self.begun + 1, false);
-        }
-        let step = self.full_step(levels).or_else(|| self.tiered_step(levels))?;
-        if let Step::Merge { from, is_full: true, .. } = step {
-            self.full = Some(from);
-        }
-        self.busy[step.levels()].fill(true);
-        Some(step)
-    }
-
-    fn is_free(&self, step: Step) -> bool {
-        !self.busy[step.levels()].contains(&true)
-    }
-
-    /// A running step keeps its first level busy, so there is one at a time.
-    fn full_step(&self, levels: &[Level; LEVELS]) -> Option<Step> {
-        let is_used = |level: &u8| levels[usize::from(*level)].tables > 0 || self.busy[usize::from(*level)];
-        let from = (self.full?..LAST).find(is_used).unwrap_or(LAST - 1);
-        let into = (from + 1..LAST).find(is_used).unwrap_or(LAST);
-        // Flushed tables must not wait behind a long compaction.
-        let is_long = from < 2 && levels[usize::from(into)].bytes > LONG_BYTES;
-        Some(Step::Merge { from, into: if is_long { into.min(2) } else { into }, is_full: true })
-            .filter(|step| self.is_free(*step))
-    }
-
-    fn tiered_step(&self, levels: &[Level; LEVELS]) -> Option<Step> {
-        // Rows must not leave the levels that a full compaction has yet to reach.
-        let is_passed = |level: u8| self.full.is_none_or(|full| level < full);
-        let shift = |level: u8| {
-            (levels[usize::from(level)].tables > 0 && is_passed(level)).then_some(Step::Move(level))
-        };
-        let merge = |from: u8, is_due: bool| {
-            (is_due && is_passed(from + 1)).then_some(Step::Merge { from, into: from + 1, is_full: false })
-        };
-        let steps = [
-            shift(1),
-            shift(3),
-            merge(0, levels[0].tables >= bound!(LEVEL_0_TABLES, 2)),
-            merge(2, levels[2].runs >= bound!(TIER_RUNS, 2)),
-            merge(4, levels[4].runs >= bound!(TIER_RUNS, 2)),
-            merge(5, levels[5].tables > 0 && 2 * levels[5].bytes >= levels[usize::from(LAST)].bytes),
-        ];
-        steps.into_iter().flatten().find(|step| self.is_free(*step))
-    }
-
-    /// A step that has failed is chosen again. A full compaction then restarts.
-    pub(super) fn end(&mut self, step: Step, has_succeeded: bool) {
-        self.busy[step.levels()].fill(false);
-        match step {
-            Step::Merge { into: LAST, is_full: true, .. } if has_succeeded => {
-                (self.full, self.completed) = (None, self.begun);
-            }
-            Step::Merge { into, is_full: true, .. } if has_succeeded => self.full = Some(into),
-            Step::Merge { is_full: true, .. } => {
-                (self.full, self.begun, self.has_failed) = (None, self.begun - 1, true);
-            }
-            Step::Merge { .. } | Step::Move(_) => {}
-        }
-    }
-}
-
-/// Whether a full compaction is worth its cost.
-fn is_full_due(levels: &[Level; LEVELS], is_idle: bool) -> bool {
-    let sum = |of: fn(&Level) -> u64| levels.iter().map(of).sum::<u64>();
-    let (last, tombstones) = (&levels[usize::from(LAST)], sum(|level| level.tombstones));
-    let has_garbage =
-        tombstones > last.tombstones && tombstones * ROWS_PER_TOMBSTONE >= sum(|level| level.rows);
-    has_garbage
-        || is_idle
-            && sum(|level| level.runs as u64) > 2
-            && (sum(|level| level.bytes) - last.bytes) * IDLE_RATIO >= last.bytes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Levels whose rows are all distinct, and the bytes that compactions have written.
-    #[derive(Default)]
-    struct Model {
-        scheduler: Scheduler,
-        levels: [Level; LEVELS],
-        written: u64,
-    }
-
-    impl Model {
-        fn flush(&mut self, tombstones: u64) {
-            self.add(0, Level { runs: 1, tables: 1, bytes: 100, rows: 100, tombstones });
-            self.settle();
-        }
-
-        fn add(&mut self, level: u8, more: Level) {
-            let Level { runs, tables, bytes, rows, tombstones } = &mut self.levels[usize::from(level)];
-            (*runs, *tables, *bytes) = (*runs + more.runs, *tables + more.tables, *bytes + more.bytes);
-            (*rows, *tombstones) = (*rows + more.rows, *tombstones + more.tombstones);
-        }
-
-        fn settle(&mut self) {
-            while let Some(step) = self.scheduler.begin(&self.levels, false) {
-                let (from, into) = match step {
-                    Step::Move(from) => (from, from + 1),
-                    Step::Merge { from, into, .. } => (from, into),
-                };
-                let source = std::mem::take(&mut self.levels[usize::from(from)]);
-                self.add(into, source);
-                if let (Step::Merge { .. }, level) = (step, &mut self.levels[usize::from(into)]) {
-                    (level.runs, level.tables, self.written) = (1, 1, self.written + level.bytes);
-                    level.tombstones *= u64::from(into < LAST);
+impl Store {
+    /// Compacts until nothing is due, or other threads have the runs that are.
+    pub(super) fn compact(&self, is_idle: bool) {
+        // After a failure for lack of room, smaller compactions go on during the backoff.
+        let (mut bytes_max, mut backoff, mut pauses) = (u64::MAX, 1, 0);
+        let flushes = self.counters.flushes.load(Relaxed);
+        while self.read().failed.is_none() && !self.is_closing.load(Relaxed) {
+            let is_idle = is_idle && self.counters.flushes.load(Relaxed) == flushes;
+            let (inputs, tasks) = {
+                // The version is read under the lock, so it includes every task that has ended.
+                let (mut scheduler, version) = (lock(&self.scheduler), self.version());
+                let tasks = scheduler.begin(&version.manifest, is_idle, bytes_max);
+                (version.pin(tasks.iter().flat_map(Task::tables).map(|table| table.file)), tasks)
+            };
+            if tasks.is_empty() {
+                if bytes_max == u64::MAX || !self.signals.pause() {
+                    return;
                 }
-                self.scheduler.end(step, true);
+                pauses += 1;
+                if pauses >= backoff {
+                    (bytes_max, backoff, pauses) = (u64::MAX, RETRY_PAUSES_MAX.min(2 * backoff), 0);
+                }
+                continue;
             }
+            let result = self.run_tasks(&tasks);
+            drop(inputs);
+            lock(&self.scheduler).end(&tasks);
+            match result {
+                Ok(()) => {
+                    self.cannot_merge.fetch_and(bytes_max < u64::MAX, Relaxed);
+                    self.counters.merges.fetch_add(1, Relaxed);
+                }
+                Err(_) if self.is_closing.load(Relaxed) => {}
+                Err(error @ Error::Damaged { .. })
+                    if tasks.iter().any(|task| task.incarnation.is_damaged()) =>
+                {
+                    tracing::error!("a compaction has found a damaged table in the graph store: {error}");
+                }
+                Err(error) if error.is_transient() => {
+                    if matches!(error, Error::Full { .. }) && !self.cannot_merge.swap(true, Relaxed) {
+                        tracing::warn!("no room to merge tables of the graph store; next: enlarge the disk");
+                    }
+                    bytes_max = tasks.iter().map(Task::bytes).sum::<u64>() / 2;
+                }
+                Err(error) => {
+                    tracing::error!("tables of the graph store cannot be merged any more: {error}");
+                    self.write().failed = Some(error);
+                }
+            }
+            self.notify_progress();
         }
     }
 
-    #[test]
-    fn a_row_is_rewritten_a_few_times_however_large_the_store_is() {
-        let mut model = Model::default();
-        for flushes in 1..=10_000 {
-            model.flush(0);
-            assert!(model.written <= 8 * 100 * flushes, "after {flushes} flushes");
-            assert!(model.levels[1..].iter().map(|level| level.runs).sum::<usize>() <= 8);
+    /// The caller keeps the tasks' files on disk.
+    pub(super) fn run_tasks(&self, tasks: &[Task]) -> Result<(), Error> {
+        let (mut writer, mut throttle) = (self.writer(), CompactionThrottle::default());
+        let mut outputs = Vec::new();
+        for task in tasks {
+            let output = match task.action {
+                Action::Merge { is_bottommost } => {
+                    self.merge(task, is_bottommost, &mut writer, &mut throttle)
+                }
+                Action::Evacuate(file) => {
+                    let mut run = Run::clone(&task.runs[0]);
+                    let mut tables = run.tables.iter_mut().filter(|table| table.file == file);
+                    let copied = tables.try_for_each(|table| writer.copy(table).map(|copy| *table = copy));
+                    copied.map(|()| Some(Arc::new(run)))
+                }
+            };
+            outputs.push(output.inspect_err(|error| task.incarnation.note(error))?);
         }
+        let install = |manifest: &mut Manifest| {
+            tasks.iter().zip(outputs).for_each(|(task, output)| replace_runs(manifest, task, output));
+        };
+        self.install(&writer.finish()?, install, |_| {})
     }
 
-    #[test]
-    fn tombstones_and_requests_bring_everything_to_the_last_level() {
-        let mut model = Model::default();
-        (0..200).for_each(|_| model.flush(0));
-        let awaited = model.scheduler.request_full();
-        assert!(model.scheduler.completed() < awaited);
-        model.settle();
-        assert_eq!((model.scheduler.completed(), model.levels[6].bytes), (awaited, 200 * 100));
-        (0..99).for_each(|_| model.flush(50));
-        assert_eq!(model.levels[6].bytes, 200 * 100, "a few tombstones are not worth it");
-        model.flush(50);
-        assert_eq!(model.levels[6].bytes, 300 * 100);
+    fn merge(
+        &self,
+        task: &Task,
+        is_bottommost: bool,
+        writer: &mut Writer,
+        throttle: &mut CompactionThrottle,
+    ) -> Result<Option<Arc<Run>>, Error> {
+        let mut cursor = MergingCursor::new(&self.files, task.family, &task.runs, ScanRange::default())?;
+        let (mut keys, mut tombstones) = (0, 0);
+        while let Some((key, value)) = cursor.row() {
+            if self.is_closing.load(Relaxed) {
+                return Err(Error::Io { action: "merge", cause: "the store is closing".to_owned() });
+            }
+            throttle.step(|| self.read().runs_max().saturating_sub(RUNS_DUE));
+            if value.is_some() || !is_bottommost {
+                writer.add(key, value)?;
+            }
+            (keys, tombstones) = (keys + 1, tombstones + u64::from(value.is_none()));
+            cursor.advance()?;
+        }
+        let (rows, overwrites) =
+            task.runs.iter().fold((0, 0), |sum, run| (sum.0 + run.rows, sum.1 + run.overwrites));
+        let overwrites =
+            if is_bottommost { 0 } else { (overwrites + keys).saturating_sub(rows).max(tombstones) };
+        writer.end_run(task.runs.last().expect("a task has a run").since, overwrites)
     }
+}
 
-    #[test]
-    fn flushed_tables_are_merged_beside_a_long_compaction() {
-        let (mut scheduler, mut levels) = (Scheduler::default(), [Level::default(); LEVELS]);
-        levels[4] = Level { runs: 4, tables: 4, ..Level::default() };
-        assert_eq!(scheduler.begin(&levels, false), Some(Step::Merge { from: 4, into: 5, is_full: false }));
-        assert_eq!(scheduler.begin(&levels, false), None);
-        levels[0] = Level { runs: 32, tables: 32, ..Level::default() };
-        assert_eq!(scheduler.begin(&levels, false), Some(Step::Merge { from: 0, into: 1, is_full: false }));
+/// Replaces a task's runs with its output, unless the group was dropped meanwhile.
+fn replace_runs(manifest: &mut Manifest, task: &Task, output: Option<Arc<Run>>) {
+    if !manifest.has(task.group, &task.incarnation) {
+        return manifest.retire(task.group, output.iter().flat_map(|run| &run.tables));
     }
-
-    #[test]
-    fn flushed_tables_are_merged_beside_a_full_compaction_and_after_a_failed_one() {
-        let (mut scheduler, mut levels) = (Scheduler::default(), [Level::default(); LEVELS]);
-        let (run, flushed) = (
-            Level { runs: 1, tables: 1, ..Level::default() },
-            Step::Merge { from: 0, into: 1, is_full: false },
-        );
-        (levels[4], levels[6]) = (run, Level { bytes: 1, ..run });
-        let (awaited, full) = (scheduler.request_full(), Step::Merge { from: 4, into: 6, is_full: true });
-        assert_eq!(scheduler.begin(&levels, false), Some(full));
-        levels[0] = Level { runs: 32, tables: 32, ..Level::default() };
-        assert_eq!(scheduler.begin(&levels, false), Some(flushed));
-        scheduler.end(flushed, false);
-        scheduler.end(full, false);
-        assert_eq!(scheduler.begin(&levels, false), Some(flushed));
-        scheduler.end(flushed, true);
-        levels[0] = Level::default();
-        assert_eq!(scheduler.begin(&levels, false), Some(full));
-        scheduler.end(full, true);
-        assert_eq!(scheduler.completed(), awaited);
-    }
+    manifest.retire(task.group, task.tables().filter(|table| task.reads(table)));
+    let runs = manifest.runs_mut(task.group, task.family);
+    let start = runs.iter().position(|run| Arc::ptr_eq(run, &task.runs[0])).expect("busy runs stay");
+    runs.splice(start..start + task.runs.len(), output);
 }

@@ -1,129 +1,163 @@
-//! Validates and repairs the `current` file, which holds the number and checksum of the manifest that lists the tables.
+//! The manifest, which lists every group's sorted runs, and its file.
 //!
-//! `lsm-tree` writes the checksum but never verifies it. A flipped bit in the manifest could make it take old rows for new ones,
-//! or delete tables. Without this file it would start an empty tree among the old tables.
-//!
-//! A manifest update may fail after `current` points to the new manifest. The library's next update writes a manifest of the same
-//! name in place, which a power loss would then leave damaged. So updates take a lock, and roll a failed one back first.
+//! Each flush and compaction writes a whole new manifest and renames it into place, so a crash leaves the old state or the new one.
 
 use std::{
-    fs,
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
     io::{self, Write as _},
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
-        Condvar, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
-    thread::{self, ThreadId},
 };
 
-use lsm_tree::file::{CURRENT_VERSION_FILE, TABLES_FOLDER};
-use xxhash_rust::xxh3::xxh3_128;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::lock;
+use super::{
+    Error,
+    files::{FileId, sync_directory},
+    filter::LINE_BYTES,
+    key::{Family, GroupKey},
+    run::{Run, Table},
+};
 
-/// The `current` file of a directory of tables.
-#[derive(Debug)]
-pub(super) struct Current {
-    directory: PathBuf,
-    /// The file's cached contents may not be durable.
-    is_dirty: AtomicBool,
-    /// The number of the manifest in memory when the lock was last released.
-    manifest: AtomicU64,
-    /// The thread that may update the manifest. A compaction takes the lock in a callback, so no guard can hold it.
-    updater: Mutex<Option<ThreadId>>,
-    released: Condvar,
+pub(super) const FILE: &str = "manifest";
+/// The next manifest. Without a manifest beside it, it marks a store whose creation has not finished.
+pub(super) const NEXT_FILE: &str = "manifest.new";
+/// A magic number, and the format of the tables.
+const HEADER: [u8; 8] = *b"KDBTABL\x02";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    /// Every id in it is below this one.
+    pub(super) next_id: u64,
+    pub(super) groups: BTreeMap<GroupKey, Arc<GroupRuns>>,
+    pub(super) files: BTreeMap<FileId, FileUsage>,
 }
 
-fn damaged(cause: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, cause)
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct GroupRuns {
+    #[serde(skip)]
+    pub(super) incarnation: Incarnation,
+    /// Each family's runs, newest first.
+    pub(super) families: BTreeMap<Family, Vec<Arc<Run>>>,
 }
 
-impl Current {
-    pub(super) fn new(directory: &Path) -> Self {
-        Self {
-            directory: directory.into(),
-            is_dirty: AtomicBool::new(false),
-            manifest: AtomicU64::new(0),
-            updater: Mutex::default(),
-            released: Condvar::new(),
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct FileUsage {
+    pub(super) bytes: u64,
+    /// The bytes of its tables that are still part of a run.
+    pub(super) live_bytes: u64,
+    /// The groups that have had other tables in it. An erasure must rewrite the file.
+    pub(super) former_groups: BTreeSet<GroupKey>,
+}
+
+/// A group from its first row until it is dropped. It remembers whether one of its tables was found damaged.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Incarnation(Arc<AtomicBool>);
+
+impl PartialEq for Incarnation {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Incarnation {
+    pub(super) fn is_damaged(&self) -> bool {
+        self.0.load(Relaxed)
+    }
+
+    /// Fails once the group is damaged, so that its owner replaces it even if a compaction has found the damage.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        if self.is_damaged() { Err(Error::damaged("this group has a damaged table")) } else { Ok(()) }
+    }
+
+    /// Marks the group as damaged if the error says so.
+    pub(super) fn note(&self, error: &Error) {
+        self.0.fetch_or(matches!(error, Error::Damaged { .. }), Relaxed);
+    }
+}
+
+impl GroupRuns {
+    pub(super) fn runs(&self) -> impl Iterator<Item = &Arc<Run>> {
+        self.families.values().flatten()
+    }
+}
+
+impl Manifest {
+    /// Whether this incarnation of a group is the current one.
+    pub(super) fn has(&self, group: GroupKey, incarnation: &Incarnation) -> bool {
+        self.groups.get(&group).is_some_and(|own| own.incarnation == *incarnation)
+    }
+
+    /// The runs of a family of an existing group.
+    pub(super) fn runs_mut(&mut self, group: GroupKey, family: Family) -> &mut Vec<Arc<Run>> {
+        let group = Arc::make_mut(self.groups.get_mut(&group).expect("the group exists"));
+        group.families.entry(family).or_default()
+    }
+
+    /// Records that tables no longer belong to a group.
+    pub(super) fn retire<'t>(&mut self, group: GroupKey, tables: impl IntoIterator<Item = &'t Table>) {
+        for table in tables {
+            self.files.entry(table.file).or_default().former_groups.insert(group);
         }
     }
 
-    fn path(&self) -> PathBuf {
-        self.directory.join(CURRENT_VERSION_FILE)
-    }
-
-    /// The contents of the file when it points to this manifest.
-    fn contents_for(&self, manifest: u64) -> io::Result<Vec<u8>> {
-        const XXH3: u8 = 0;
-        let checksum = xxh3_128(&fs::read(self.directory.join(format!("v{manifest}")))?);
-        Ok([&manifest.to_le_bytes()[..], &checksum.to_le_bytes(), &[XXH3]].concat())
-    }
-
-    /// Verifies the manifest, and returns whether there is one. A new directory has none.
-    ///
-    /// # Errors
-    /// If the manifest is corrupt, or there are tables without one.
-    pub(super) fn check(&self) -> io::Result<bool> {
-        if !fs::exists(self.path())? {
-            let tables = self.directory.join(TABLES_FOLDER);
-            let has_tables = fs::exists(&tables)? && fs::read_dir(tables)?.next().is_some();
-            return if has_tables {
-                Err(damaged("the manifest of its tables is missing"))
-            } else {
-                Ok(false)
-            };
+    /// Counts each file's live bytes, and removes the files without any.
+    pub(super) fn prune(&mut self) {
+        self.files.values_mut().for_each(|file| file.live_bytes = 0);
+        for table in self.groups.values().flat_map(|group| group.runs()).flat_map(|run| &run.tables) {
+            self.files.get_mut(&table.file).expect("a table's file is listed").live_bytes +=
+                table.bytes() as u64;
         }
-        let found = fs::read(self.path())?;
-        match found.first_chunk() {
-            Some(manifest) if found == self.contents_for(u64::from_le_bytes(*manifest))? => Ok(true),
-            _ => Err(damaged("the list of tables is not what was written")),
-        }
+        self.files.retain(|_, file| file.live_bytes > 0);
     }
 
-    /// Flushes the file and its directory. A killed process may have left either unflushed.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub(super) fn sync(&self) -> io::Result<()> {
-        fs::File::open(self.path())?.sync_all()?;
-        fs::File::open(&self.directory)?.sync_all()
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes =
+            postcard::serialize_with_flavor(self, HEADER.to_vec()).expect("plain data always encodes");
+        bytes.extend(xxh3_64(&bytes).to_le_bytes());
+        bytes
     }
 
-    /// Waits until this thread may update the manifest.
-    pub(super) fn lock(&self) {
-        let updater = self.released.wait_while(lock(&self.updater), |updater| updater.is_some());
-        *updater.unwrap_or_else(PoisonError::into_inner) = Some(thread::current().id());
+    /// `None`: the bytes are damaged.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (covered, _) =
+            bytes.split_last_chunk().filter(|(covered, sum)| xxh3_64(covered).to_le_bytes() == **sum)?;
+        postcard::from_bytes(covered.strip_prefix(&HEADER)?).ok().filter(Self::is_sound)
     }
 
-    /// Releases the lock if this thread holds it. `manifest` returns the one in memory, if that may have changed.
-    pub(super) fn unlock(&self, manifest: impl FnOnce() -> Option<u64>) {
-        let mut updater = lock(&self.updater);
-        if *updater == Some(thread::current().id()) {
-            if let Some(manifest) = manifest() {
-                self.manifest.store(manifest, Relaxed);
-            }
-            *updater = None;
-            self.released.notify_one();
-        }
+    fn is_sound(&self) -> bool {
+        let fits = |table: &Table| {
+            let end = table.offset.checked_add(table.bytes() as u64);
+            table.filter_bytes as usize >= LINE_BYTES
+                && self.files.get(&table.file).zip(end).is_some_and(|(file, end)| end <= file.bytes)
+        };
+        let mut runs = self.groups.values().flat_map(|group| group.runs());
+        runs.all(|run| !run.tables.is_empty() && run.tables.iter().all(fits))
     }
 
-    /// Ensures that the file durably points to the manifest in memory. The caller holds the lock.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub(super) fn roll_back(&self) -> io::Result<()> {
-        let manifest = self.manifest.load(Relaxed);
-        if self.is_dirty.load(Relaxed) || !fs::read(self.path())?.starts_with(&manifest.to_le_bytes()) {
-            self.is_dirty.store(true, Relaxed);
-            // Overwrite in place, which works on a full disk. The contents are smaller than a sector.
-            let contents = self.contents_for(manifest)?;
-            let mut file = fs::File::options().write(true).open(self.path())?;
-            file.write_all(&contents)?;
-            file.sync_all()?;
-            self.is_dirty.store(false, Relaxed);
-        }
-        Ok(())
+    pub(super) fn read(directory: &Path) -> Result<Self, Error> {
+        let path = directory.join(FILE);
+        let bytes = fs::read(&path).map_err(Error::of_io("open"))?;
+        let cause = || format!("{} has a wrong checksum", path.display());
+        Self::decode(&bytes).ok_or_else(|| Error::Damaged { action: "open", cause: cause() })
+    }
+
+    /// Writes the next manifest, and makes the names of new files durable. The state on disk is still the old one.
+    pub(super) fn prepare(&self, directory: &Path) -> io::Result<()> {
+        let mut file = File::create(directory.join(NEXT_FILE))?;
+        file.write_all(&self.encode())?;
+        file.sync_all()?;
+        sync_directory(directory)
+    }
+
+    /// Switches to the prepared manifest. After an error, a restart may find either one.
+    pub(super) fn commit(directory: &Path) -> io::Result<()> {
+        fs::rename(directory.join(NEXT_FILE), directory.join(FILE))?;
+        sync_directory(directory)
     }
 }

@@ -1,73 +1,67 @@
-//! An LSM tree without a write-ahead log, for callers that keep their own log.
+//! An LSM tree without a write-ahead log, for callers that keep their own log. `docs/internals/storage.md` has the formats.
 //!
-//! Commits go to one bounded write buffer, which is flushed atomically as sorted tables. So the disk always holds the state as of
-//! some commit, and after a crash the caller reapplies the rest from its log.
+//! Commits go to one bounded write buffer, which is flushed atomically as sorted runs. So the disk always holds the state as of some
+//! commit, and after a crash the caller reapplies the rest from its log.
 //!
-//! A key's first four bytes name its group. On disk each group has its own key prefix, its *space*, so a group can be dropped and
-//! recreated instantly. Compaction discards the rows of dropped spaces.
+//! A key's first four bytes name its group, and the next its column family. Each family of each group has its own runs, so a group can be
+//! dropped instantly, and compactions and damage concern one group at a time.
 //!
-//! Readers take the memtables and the current version of the tables under a lock that is never held during disk I/O.
+//! Readers take the memtables and the current version under a lock that is never held during disk I/O.
 
+mod block;
 mod buffer;
 mod compaction;
-mod generation;
+mod cursor;
+mod directory;
+mod error;
+mod files;
+mod filter;
+mod flush;
+mod frame;
 mod hash_memtable;
-mod leftovers;
-mod lookup_cache;
+mod key;
 mod manifest;
 mod read;
-mod rebuild;
 mod rows;
+mod run;
+mod schedule;
 mod scrub;
-mod sections;
 mod signals;
 mod stepped;
-mod table_filter;
 mod throttle;
-mod tree;
+mod version;
 #[cfg(feature = "node")]
 mod workers;
+mod writer;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt, io,
-    iter::once,
-    path::Path,
-    sync::{
-        Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
+use std::sync::{
+    Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 use bytes::Bytes;
-use lsm_tree::UserKey;
 
-use kotoba_base::InsertAll as _;
-
+#[cfg(feature = "node")]
+pub(crate) use self::directory::DAMAGED;
 pub use self::stepped::TablesStep;
 use self::{
     buffer::{Buffer, Flush},
-    generation::{Generation, Generations},
+    files::Files,
+    key::GroupKey,
+    manifest::Manifest,
+    schedule::Scheduler,
     signals::Signals,
-    tree::{LEVEL_0_RUNS_MAX, Tree},
+    version::Version,
+    writer::{NewFiles, Writer},
 };
 pub(crate) use self::{
-    read::{ScanRange, TablesView},
-    rebuild::{exists, import},
+    cursor::ScanRange,
+    directory::{Directory, StoreBuilder},
+    error::Error,
+    read::TablesView,
 };
 use super::shared_map::row;
 pub(crate) use super::shared_map::row::{Row, SMALL_VALUE_BYTES, Value};
-
-/// The delay before a retry when the disk is full or file descriptors are exhausted.
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// A compaction may fill the disk before it fails, so its retries back off exponentially, up to this many intervals.
-const RETRY_INTERVALS_MAX: u32 = 256;
-
-/// An idle compaction starts when few writes have arrived for this long …
-const QUIET_INTERVAL: Duration = Duration::from_secs(3);
-/// … namely less than this fraction of the write buffer. With more, another compaction would soon be needed.
-const QUIET_SHARE: usize = 16;
 
 /// The options of the LSM store.
 #[derive(Clone, Debug, PartialEq)]
@@ -79,7 +73,7 @@ pub struct TablesOptions {
     pub write_buffer_bytes: u64,
     /// Bloom filter bits per row. The default of 10 gives about 1% false positives.
     pub bloom_bits_per_row: f32,
-    /// Compactions of different levels that may run at once. Default 2.
+    /// Compactions that may run at once. Default 2.
     pub compaction_threads: usize,
 }
 
@@ -91,148 +85,6 @@ impl Default for TablesOptions {
             bloom_bits_per_row: 10.0,
             compaction_threads: 2,
         }
-    }
-}
-
-/// Why rows could not be read or written.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Error {
-    /// The disk is full, or the quota is exceeded.
-    Full { action: &'static str },
-    /// The process is out of file descriptors.
-    Busy { action: &'static str },
-    /// Any other I/O error.
-    Io { action: &'static str, cause: String },
-    /// The data on disk is corrupt.
-    Damaged { action: &'static str, cause: String },
-}
-
-impl Error {
-    fn of_io(action: &'static str, error: &io::Error) -> Self {
-        let errno = error.raw_os_error().map(rustix::io::Errno::from_raw_os_error);
-        match (errno, error.kind()) {
-            (Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE), _) => Self::Busy { action },
-            (_, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => Self::Full { action },
-            (_, io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData | io::ErrorKind::NotFound) => {
-                Self::Damaged { action, cause: error.to_string() }
-            }
-            _ => Self::Io { action, cause: error.to_string() },
-        }
-    }
-
-    /// The error for a group whose rows were in a damaged table.
-    fn lost() -> Self {
-        Self::Damaged { action: "read", cause: "rows of this group were in a damaged table".to_owned() }
-    }
-
-    /// Whether a retry may succeed without intervention.
-    fn is_transient(&self) -> bool {
-        matches!(self, Self::Full { .. } | Self::Busy { .. })
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Full { action } => write!(f, "no room on the disk to {action}"),
-            Self::Busy { action } => write!(f, "no file descriptor left to {action}"),
-            Self::Io { action, cause } | Self::Damaged { action, cause } => {
-                write!(f, "failed to {action}: {cause}")
-            }
-        }
-    }
-}
-
-/// The first four bytes of a key, or all of a shorter one. Sorts like the keys do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct GroupKey([u8; 4], u8);
-
-impl Ord for GroupKey {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (u32::from_be_bytes(self.0), self.1).cmp(&(u32::from_be_bytes(other.0), other.1))
-    }
-}
-
-impl PartialOrd for GroupKey {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl GroupKey {
-    fn of(key: &[u8]) -> Self {
-        Self(row::head(key), key.len().min(4) as u8)
-    }
-
-    /// Strips the group prefix from a key.
-    fn strip(self, key: &[u8]) -> &[u8] {
-        &key[usize::from(self.1)..]
-    }
-
-    fn as_slice(&self) -> &[u8] {
-        &self.0[..usize::from(self.1)]
-    }
-}
-
-/// The prefix that replaces the group in its keys on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Space(u32);
-
-impl Space {
-    /// The space of the store's metadata, which maps groups to spaces.
-    const OWN: Self = Self(0);
-
-    fn of(key: &[u8]) -> Self {
-        Self(key.first_chunk().map_or(0, |space| u32::from_be_bytes(*space)))
-    }
-
-    fn next(self) -> Self {
-        Self(self.0.checked_add(1).expect("space numbers do not overflow u32"))
-    }
-
-    /// The key on disk of a row of this space.
-    fn key(self, rest: &[u8]) -> Vec<u8> {
-        [&self.0.to_be_bytes()[..], rest].concat()
-    }
-}
-
-/// The store's metadata rows: a header, and one row per group.
-mod own {
-    use super::{Error, GroupKey, Space};
-
-    const FORMAT: u8 = 1;
-    const HEADER: u8 = 0;
-    const GROUP: u8 = 1;
-
-    pub(super) fn header(next: Space) -> (Vec<u8>, Vec<u8>) {
-        (
-            [&Space::OWN.0.to_be_bytes()[..], &[HEADER]].concat(),
-            [&[FORMAT][..], &next.0.to_le_bytes()].concat(),
-        )
-    }
-
-    pub(super) fn group_key(group: GroupKey) -> Vec<u8> {
-        [&Space::OWN.0.to_be_bytes()[..], &[GROUP], group.as_slice()].concat()
-    }
-
-    pub(super) fn group(group: GroupKey, space: Space) -> (Vec<u8>, Vec<u8>) {
-        (group_key(group), space.0.to_le_bytes().to_vec())
-    }
-
-    /// A decoded metadata row.
-    pub(super) enum Own {
-        Next(Space),
-        Group(GroupKey, Space),
-    }
-
-    pub(super) fn parse(key: &[u8], value: &[u8]) -> Result<Own, Error> {
-        let number = |bytes: &[u8]| bytes.try_into().map(u32::from_le_bytes).ok().map(Space);
-        let parsed = match (key.get(4), value) {
-            (Some(&HEADER), [FORMAT, next @ ..]) => number(next).map(Own::Next),
-            (Some(&GROUP), space) => number(space).map(|space| Own::Group(GroupKey::of(&key[5..]), space)),
-            _ => None,
-        };
-        parsed.ok_or_else(|| Error::Damaged { action: "open", cause: "an unknown row".to_owned() })
     }
 }
 
@@ -258,20 +110,19 @@ pub(crate) struct Tables {
 
 #[derive(Debug)]
 struct Store {
-    /// Replaced when tables are damaged.
-    current: RwLock<Arc<OpenTree>>,
-    generations: Generations,
+    files: Arc<Files>,
     options: TablesOptions,
     buffer: RwLock<Buffer>,
-    /// Held during a flush.
-    writing: Mutex<()>,
-    /// Held shared during a compaction. Taken before `writing`.
-    merging: RwLock<()>,
+    /// Held while the manifest is replaced. It has the versions whose commit has failed since the last one that succeeded: a restart may
+    /// find any of them, so their files must stay.
+    uncertain: Mutex<Vec<Version>>,
+    /// Locked before the buffer.
+    scheduler: Mutex<Scheduler>,
     scrub: Mutex<Option<scrub::Scrub>>,
-    /// The last compaction failed on a full disk.
+    /// A compaction that is due has failed on a full disk.
     cannot_merge: AtomicBool,
-    /// Held while the version is replaced, so that an older version never replaces a newer one.
-    publishing: Mutex<()>,
+    /// Aborts compactions.
+    is_closing: AtomicBool,
     signals: Arc<Signals>,
     /// Without threads: the flush that has begun, if any.
     stepped: Option<Mutex<Option<Flush>>>,
@@ -279,25 +130,12 @@ struct Store {
     progress: Mutex<u64>,
     progressed: Condvar,
     counters: Counters,
+    _directory: Directory,
 }
 
-/// Runs one compaction. Returns whether one was due.
-type Compaction = fn(&Tree) -> Result<bool, Error>;
-
-/// An open tree and its generation.
-#[derive(Debug)]
-struct OpenTree {
-    tree: Tree,
-    generation: Arc<Generation>,
-}
-
-impl OpenTree {
-    fn open(generation: &Arc<Generation>, options: &TablesOptions) -> Result<Self, Error> {
-        Ok(Self { tree: Tree::open(&generation.path, options)?, generation: Arc::clone(generation) })
-    }
-
-    fn version(&self) -> tree::Version {
-        self.tree.version(&self.generation)
+impl Drop for Store {
+    fn drop(&mut self) {
+        self.files.close();
     }
 }
 
@@ -307,14 +145,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Tables {
-    /// Opens the tables of a directory, creating both if necessary.
+    /// Opens the tables of a directory, creating them if necessary.
     ///
     /// # Errors
-    /// If the directory cannot be used, is open elsewhere, or holds damaged tables.
+    /// If the directory cannot be used, or its manifest is damaged.
     #[cfg(feature = "node")]
-    pub(crate) fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
+    pub(crate) fn open(directory: Directory, options: &TablesOptions) -> Result<Self, Error> {
         let store = Arc::new(Store::open(directory, options)?);
-        let workers = workers::Workers::start(&store).map_err(|error| Error::of_io("open", &error))?;
+        let workers = workers::Workers::start(&store).map_err(Error::of_io("open"))?;
         store.signals.order(|orders| orders.merge = true);
         Ok(Self { store, _workers: Some(Arc::new(workers)) })
     }
@@ -322,7 +160,7 @@ impl Tables {
     /// Applies the changes atomically to the write buffer. Stalls while the buffer is full.
     ///
     /// # Errors
-    /// If the disk failed earlier.
+    /// If the disk failed earlier, or a group is damaged.
     pub(crate) fn commit<'r>(&self, changes: impl Iterator<Item = Row<'r>> + Clone) -> Result<(), Error> {
         let store = &*self.store;
         let budget = usize::try_from(store.options.write_buffer_bytes).unwrap_or(usize::MAX);
@@ -330,12 +168,7 @@ impl Tables {
             let observed = store.progress_count();
             {
                 let mut buffer = store.write();
-                if let Some(error) = &buffer.failed {
-                    return Err(error.clone());
-                }
-                if buffer.is_lost(changes.clone()) {
-                    return Err(Error::lost());
-                }
+                buffer.check(changes.clone())?;
                 // Stalling on a full disk would be futile. The caller checks `is_full` and stops committing.
                 if buffer.bytes() < budget || buffer.full {
                     buffer.commit(changes);
@@ -353,9 +186,14 @@ impl Tables {
         }
     }
 
-    /// The key prefixes of all groups.
-    pub(crate) fn groups(&self) -> Vec<Vec<u8>> {
-        self.store.read().groups.keys().map(|group| group.as_slice().to_vec()).collect()
+    /// The key prefix of each group, and whether it is damaged.
+    pub(crate) fn groups(&self) -> Vec<(Vec<u8>, bool)> {
+        let buffer = self.store.read();
+        buffer
+            .groups
+            .iter()
+            .map(|(key, group)| (key.as_slice().to_vec(), group.incarnation.is_damaged()))
+            .collect()
     }
 
     /// Drops a group instantly, whatever its size.
@@ -399,21 +237,12 @@ impl Tables {
     /// # Errors
     /// If the disk failed.
     pub(crate) fn progress(&self) -> Result<(u64, u64), Error> {
-        let current = self.store.open_tree();
-        if current.generation.damaged.load(Relaxed) {
-            current.tree.unthrottle();
-            self.store.signals.order(|orders| orders.merge = true);
-        }
-        let buffer = self.store.read();
-        match &buffer.failed {
-            Some(error) => Err(error.clone()),
-            None => Ok((buffer.committed, buffer.durable)),
-        }
+        self.store.progress()
     }
 
     /// See [`GraphStore::scrub`](crate::graph_store::GraphStore::scrub).
-    pub(crate) fn scrub(&self, request: u64) -> Result<bool, Error> {
-        self.store.scrub(request)
+    pub(crate) fn scrub(&self, request: u64, is_erased: &dyn Fn(&[u8]) -> bool) -> Result<bool, Error> {
+        self.store.scrub(request, is_erased)
     }
 
     /// Whether rows wait in memory because the disk has no room.
@@ -433,27 +262,7 @@ impl Tables {
 
     /// Bytes on disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
-        self.store.open_tree().tree.disk_bytes()
-    }
-
-    /// Runs the idle compactions on the calling thread.
-    #[cfg(test)]
-    pub(crate) fn merge_now(&self) {
-        self.store.merge(|tree| tree.compact(true));
-    }
-
-    #[cfg(test)]
-    pub(crate) fn newest_runs(&self) -> usize {
-        self.store.open_tree().tree.newest_runs()
-    }
-
-    /// Waits until no compaction is running or requested.
-    #[cfg(test)]
-    pub(crate) fn wait_for_merges(&self) {
-        let signals = &self.store.signals;
-        let orders = lock(&signals.orders);
-        let merging = |orders: &mut signals::Orders| orders.merge || orders.merging > 0;
-        let _unused = signals.ordered.wait_while(orders, merging).unwrap_or_else(PoisonError::into_inner);
+        self.store.version().disk_bytes()
     }
 
     /// The value of a key.
@@ -462,18 +271,16 @@ impl Tables {
     /// If the disk fails or a table is damaged.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let name = GroupKey::of(key);
-        let (space, version) = {
+        let version = {
             let buffer = self.store.read();
             let Some(group) = buffer.groups.get(&name) else { return Ok(None) };
-            if group.is_lost {
-                return Err(Error::lost());
+            group.incarnation.check()?;
+            match group.value(name.strip(key)) {
+                None if buffer.version.manifest.has(name, &group.incarnation) => Arc::clone(&buffer.version),
+                value => return Ok(value.flatten()),
             }
-            if let Some(value) = group.value(name.strip(key)) {
-                return Ok(value);
-            }
-            (group.space, Arc::clone(&buffer.version))
         };
-        read::retry_while_busy(|| version.get(space, name.strip(key)))
+        version.get(&version.manifest.groups[&name], name.strip(key))
     }
 
     /// Takes a snapshot of all groups.
@@ -493,39 +300,28 @@ impl Tables {
 }
 
 impl Store {
-    fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
-        let failed = |error: io::Error| Error::of_io("open", &error);
-        let generations = Generations::lock(directory).map_err(failed)?;
-        let current = OpenTree::open(&Arc::new(generations.latest().map_err(failed)?), options)?;
-        generations.sync().map_err(failed)?;
-        let version = Arc::new(current.version());
-        let (mut spaces, mut next) = (BTreeMap::new(), Space::OWN.next());
-        let own = version.range(Space::OWN.0.to_be_bytes().to_vec(), Some(next.0.to_be_bytes().to_vec()));
-        for row in own {
-            let (key, value) = row?;
-            match own::parse(&key, &value)? {
-                own::Own::Next(space) => next = space,
-                own::Own::Group(group, space) => {
-                    spaces.insert(group, space);
-                }
-            }
+    fn open(directory: Directory, options: &TablesOptions) -> Result<Self, Error> {
+        if directory.has_store()? {
+            directory.sync_parent()?;
+        } else {
+            StoreBuilder::new(&directory, options)?.finish(&[])?;
         }
-        current.tree.keep_only(spaces.values().copied().insert_all());
+        let version = Version::open(&directory.path, options.cache_bytes)?;
         Ok(Self {
-            current: RwLock::new(Arc::new(current)),
-            generations,
+            files: Arc::clone(&version.files),
             options: options.clone(),
-            buffer: RwLock::new(Buffer::new(spaces, next, version)),
-            writing: Mutex::default(),
-            merging: RwLock::default(),
+            buffer: RwLock::new(Buffer::new(Arc::new(version))),
+            uncertain: Mutex::default(),
+            scheduler: Mutex::default(),
             scrub: Mutex::default(),
             cannot_merge: AtomicBool::default(),
-            publishing: Mutex::default(),
+            is_closing: AtomicBool::default(),
             signals: Arc::default(),
             progress: Mutex::default(),
             progressed: Condvar::new(),
             stepped: None,
             counters: Counters::default(),
+            _directory: directory,
         })
     }
 
@@ -537,8 +333,17 @@ impl Store {
         self.buffer.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn open_tree(&self) -> Arc<OpenTree> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+    fn version(&self) -> Arc<Version> {
+        Arc::clone(&self.read().version)
+    }
+
+    fn writer(&self) -> Writer {
+        Writer::new(&self.files, self.options.bloom_bits_per_row)
+    }
+
+    fn progress(&self) -> Result<(u64, u64), Error> {
+        let buffer = self.read();
+        buffer.failed.clone().map_or(Ok((buffer.committed, buffer.durable)), Err)
     }
 
     fn request_flush(&self) {
@@ -564,168 +369,30 @@ impl Store {
         let _unused = self.progressed.wait_while(progress, |progress| *progress == observed);
     }
 
-    /// Flushes the memtables, retrying transient errors.
-    fn flush(&self) {
-        if self.read().failed.is_some() {
-            return;
+    /// Makes a change of the manifest durable, and then shows it to readers together with an `update` of the buffer.
+    fn install(
+        &self,
+        new_files: &NewFiles,
+        change: impl FnOnce(&mut Manifest),
+        update: impl FnOnce(&mut Buffer),
+    ) -> Result<(), Error> {
+        let (mut uncertain, directory) = (lock(&self.uncertain), &self.files.directory);
+        // Dropping the last reference deletes files, so this one outlives the buffer's lock.
+        let current = self.version();
+        let next = current.with(new_files, change);
+        next.manifest.prepare(directory).map_err(Error::of_io("write"))?;
+        if let Err(error) = Manifest::commit(directory) {
+            uncertain.push(next);
+            return Err(Error::of_io("write")(error));
         }
-        let Some(flush) = self.write().begin_flush() else { return self.notify_progress() };
-        self.finish_flush(&flush);
-    }
-
-    fn finish_flush(&self, flush: &Flush) {
-        while let Err(error) = self.write_flush(flush) {
-            let is_transient = error.is_transient();
-            {
-                let mut buffer = self.write();
-                buffer.full = matches!(error, Error::Full { .. });
-                if !is_transient {
-                    buffer.failed = Some(error);
-                }
-            }
-            self.notify_progress();
-            // The compaction thread removes this attempt's partial files.
-            self.open_tree().tree.unthrottle();
-            self.signals.order(|orders| orders.merge = true);
-            if !is_transient || !self.signals.pause() {
-                return;
-            }
-        }
-        self.counters.flushes.fetch_add(1, Relaxed);
-        self.notify_progress();
-        self.signals.order(|orders| orders.merge = true);
-    }
-
-    fn write_flush(&self, flush: &Flush) -> Result<(), Error> {
-        let _alone = lock(&self.writing);
-        if let Some(error) = &self.read().failed {
-            return Err(error.clone());
-        }
-        let current = self.open_tree();
-        if current.tree.newest_runs() >= LEVEL_0_RUNS_MAX {
-            // Level 0 is full until a compaction runs.
-            let action = "write";
-            return Err(if self.cannot_merge.load(Relaxed) {
-                Error::Full { action }
-            } else {
-                Error::Busy { action }
-            });
-        }
-        let mut own: BTreeMap<Vec<u8>, Option<Vec<u8>>> =
-            flush.ended.iter().map(|&group| (own::group_key(group), None)).insert_all();
-        let named = flush.named.iter().map(|(&group, &space)| own::group(group, space));
-        own.extend(named.chain(once(own::header(flush.next_space))).map(|(key, value)| (key, Some(value))));
-        let own = own.iter().map(|(key, value)| (UserKey::new(key), value.as_deref()));
-        let rows = flush.rows.iter().flat_map(|(space, (_, rows))| {
-            let mut key = space.key(&[]);
-            rows.range(&[], None).filter(|row| row.value.is_some() || !mutant!(FlushSkipsDeletions)).map(
-                move |row| {
-                    key.truncate(size_of::<Space>());
-                    key.extend_from_slice(row.key);
-                    (UserKey::new(&key), row.value.map(Value::as_slice))
-                },
-            )
-        });
-        // A compaction may start as soon as the rows are written, and must know that their spaces are live.
-        let mut live_spaces: BTreeSet<Space> = self.read().named.values().copied().insert_all();
-        live_spaces.extend(flush.rows.keys());
-        current.tree.keep_only(live_spaces);
-        current.tree.write(own.chain(rows))?;
-        self.publish(&current, |buffer, version| buffer.finish_flush(flush, version));
-        let live_spaces = self.read().named.values().copied().insert_all();
-        current.tree.keep_only(live_spaces);
+        uncertain.clear();
+        let mut buffer = self.write();
+        buffer.version = Arc::new(next);
+        update(&mut buffer);
+        drop(buffer);
         Ok(())
-    }
-
-    /// Publishes the current version of the tables to readers.
-    fn publish(&self, current: &OpenTree, update: impl FnOnce(&mut Buffer, Arc<tree::Version>)) {
-        let _first = lock(&self.publishing);
-        let version = Arc::new(current.version());
-        let old = Arc::clone(&self.read().version);
-        update(&mut self.write(), version);
-        // Dropping the last reference closes and deletes files, so do it outside the buffer's lock.
-        drop(old);
-    }
-
-    /// Waits until the store is idle. Returns false if a compaction is requested first.
-    fn is_quiet(&self) -> bool {
-        let threshold = usize::try_from(self.options.write_buffer_bytes).unwrap_or(usize::MAX) / QUIET_SHARE;
-        loop {
-            // A flush requests a compaction when it finishes, which ends this wait.
-            let before = self.read().bytes();
-            if !self.signals.stays_idle() {
-                return false;
-            }
-            if self.read().bytes() <= before + threshold {
-                return true;
-            }
-        }
-    }
-
-    /// Rebuilds damaged tables, unless another thread has just done that.
-    fn rebuild_damaged(&self) -> Result<(), Error> {
-        let _alone = self.merging.write().unwrap_or_else(PoisonError::into_inner);
-        if self.open_tree().generation.damaged.load(Relaxed) { self.rebuild() } else { Ok(()) }
-    }
-
-    /// Runs one compaction and publishes it. Returns whether there was one.
-    fn compact(&self, current: &Arc<OpenTree>, step: Compaction) -> Result<bool, Error> {
-        let _shared = self.merging.read().unwrap_or_else(PoisonError::into_inner);
-        if !Arc::ptr_eq(current, &self.open_tree()) || !step(&current.tree)? {
-            return Ok(false);
-        }
-        self.publish(current, |buffer, version| buffer.version = version);
-        Ok(true)
-    }
-
-    /// Compacts until nothing is due, or other threads hold the levels that are.
-    fn merge(&self, step: Compaction) {
-        let remove_leftovers = || {
-            // Another thread's unfinished tables would look the same.
-            if let Ok(_alone) = self.merging.try_write() {
-                let _no_flush = lock(&self.writing);
-                self.open_tree().tree.remove_leftovers();
-            }
-        };
-        let mut intervals = 1;
-        loop {
-            remove_leftovers();
-            let current = self.open_tree();
-            // A reader may notice the same damage while tables are merged.
-            let is_known = current.generation.damaged.load(Relaxed);
-            let merged =
-                if is_known { self.rebuild_damaged().map(|()| true) } else { self.compact(&current, step) };
-            let is_full = matches!(merged, Err(Error::Full { .. }));
-            if !self.cannot_merge.swap(is_full, Relaxed) && is_full {
-                tracing::warn!("no room to merge tables of the graph store; next: enlarge the disk");
-            }
-            match merged {
-                Ok(false) => return,
-                Ok(true) => {
-                    self.counters.merges.fetch_add(1, Relaxed);
-                    self.notify_progress();
-                    intervals = 1;
-                }
-                Err(Error::Damaged { .. }) if !is_known => current.generation.damaged.store(true, Relaxed),
-                Err(error) if error.is_transient() => {
-                    for _ in 0..intervals {
-                        remove_leftovers();
-                        if !self.signals.pause() {
-                            return;
-                        }
-                    }
-                    intervals = RETRY_INTERVALS_MAX.min(2 * intervals);
-                }
-                Err(error) => {
-                    tracing::error!("tables of the graph store cannot be merged any more: {error}");
-                    self.write().failed = Some(error);
-                    self.notify_progress();
-                    return;
-                }
-            }
-        }
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "node"))]
 mod tests;

@@ -1,17 +1,18 @@
 //! Point reads and scans that merge the memtables with the tables. The newest version of a row wins.
 
-use std::{cell::Cell, cmp::Ordering, collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, iter::Peekable, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use kotoba_base::InsertAll as _;
-use kotoba_runtime::fs;
-use lsm_tree::{UserKey, UserValue};
 
-use super::{Error, GroupKey, buffer::Group, row::Row, tree::Version};
-
-/// The attempts of a read to get a file descriptor, and the pause between them.
-const ATTEMPTS: u32 = 40;
-const PAUSE: Duration = Duration::from_millis(100);
+use super::{
+    Error,
+    buffer::Group,
+    cursor::{MergingCursor, ScanRange},
+    key::{GroupKey, family_of},
+    row::{Row, Value},
+    version::Version,
+};
 
 /// Receives a row and decides whether to continue.
 type Visit<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
@@ -21,30 +22,6 @@ type Visit<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 pub(crate) struct TablesView {
     groups: BTreeMap<GroupKey, Group>,
     version: Arc<Version>,
-}
-
-/// The bounds and direction of a scan.
-#[derive(Clone, Debug)]
-pub(crate) struct ScanRange<'k> {
-    /// The inclusive lower bound.
-    pub(crate) start: &'k [u8],
-    /// The exclusive upper bound. `None` means unbounded.
-    pub(crate) end: Option<&'k [u8]>,
-    pub(crate) descending: bool,
-}
-
-/// Retries a read while file descriptors are exhausted.
-pub(super) fn retry_while_busy<T>(mut read: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
-    let mut attempts = 1;
-    loop {
-        match read() {
-            Err(Error::Busy { .. }) if attempts < ATTEMPTS || fs::waits_forever_for_descriptors() => {
-                std::thread::park_timeout(PAUSE);
-            }
-            result => return result,
-        }
-        attempts += 1;
-    }
 }
 
 impl TablesView {
@@ -59,12 +36,10 @@ impl TablesView {
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let name = GroupKey::of(key);
         let Some(group) = self.groups.get(&name) else { return Ok(None) };
-        if group.is_lost {
-            return Err(Error::lost());
-        }
-        match group.value(name.strip(key)) {
-            Some(value) => Ok(value),
-            None => retry_while_busy(|| self.version.get(group.space, name.strip(key))),
+        group.incarnation.check()?;
+        match (group.value(name.strip(key)), self.version.runs_of(name, &group.incarnation)) {
+            (None, Some(runs)) => self.version.get(runs, name.strip(key)),
+            (value, _) => Ok(value.flatten()),
         }
     }
 
@@ -77,133 +52,92 @@ impl TablesView {
             return Ok(());
         }
         let first = GroupKey::of(range.start);
-        let groups = match range.end.map(|end| (GroupKey::of(end), end)) {
-            // The range has no key of that group, so it does not matter whether the group is lost.
+        let mut groups = match range.end.map(|end| (GroupKey::of(end), end)) {
+            // The range has no key of that group, so it does not matter whether the group is damaged.
             Some((bound, end)) if bound.strip(end).is_empty() => self.groups.range(first..bound),
             Some((last, _)) => self.groups.range(first..=last),
             None => self.groups.range(first..),
         };
-        let mut scan = |(&name, group): (&GroupKey, &Group)| {
-            let mut scan = GroupScan { name, group, version: &self.version, key: Vec::new(), has_key: false };
-            scan.run(range, visit)
-        };
-        let ended = if range.descending {
-            groups.rev().map(&mut scan).find(|flow| !matches!(flow, Ok(ControlFlow::Continue(()))))
-        } else {
-            groups.map(&mut scan).find(|flow| !matches!(flow, Ok(ControlFlow::Continue(()))))
-        };
-        ended.map_or(Ok(()), |flow| flow.map(drop))
-    }
-}
-
-/// A scan of one group.
-struct GroupScan<'v> {
-    name: GroupKey,
-    group: &'v Group,
-    version: &'v Version,
-    /// The last key visited.
-    key: Vec<u8>,
-    /// Whether `key` is set.
-    has_key: bool,
-}
-
-impl GroupScan<'_> {
-    fn run(&mut self, range: &ScanRange<'_>, visit: Visit<'_>) -> Result<ControlFlow<()>, Error> {
-        if self.group.is_lost {
-            return Err(Error::lost());
-        }
-        retry_while_busy(|| {
-            // A retry resumes after the last visited key.
-            let reached = self.has_key.then(|| self.key.clone());
-            let mut rest = range.clone();
-            let bound;
-            match &reached {
-                Some(key) if range.descending => rest.end = Some(key),
-                Some(key) => {
-                    bound = [key, &[0][..]].concat();
-                    rest.start = &bound;
-                }
-                None => {}
+        while let Some((&name, group)) = if range.descending { groups.next_back() } else { groups.next() } {
+            group.incarnation.check()?;
+            let flow = self.scan_group(name, group, range, visit);
+            if flow.inspect_err(|error| group.incarnation.note(error))?.is_break() {
+                break;
             }
-            self.attempt(&rest, visit)
-        })
-    }
-
-    fn attempt(&mut self, range: &ScanRange<'_>, visit: Visit<'_>) -> Result<ControlFlow<()>, Error> {
-        let (name, group) = (self.name, self.group);
-        let within = |key| (GroupKey::of(key) == name).then(|| name.strip(key));
-        let (start, end) = (within(range.start).unwrap_or_default(), range.end.and_then(within));
-        let bound = end.map_or_else(|| group.space.next().key(&[]), |end| group.space.key(end));
-        let (version, first, is_empty) = (self.version, group.space.key(start), Cell::new(true));
-        let on_disk = (!version.empty_ranges.covers(&first, &bound))
-            .then(|| version.range(first.clone(), Some(bound.clone())));
-        let (is_read, on_disk) =
-            (on_disk.is_some(), on_disk.into_iter().flatten().inspect(|_| is_empty.set(false)));
-        let (changed, flushing) = (group.changed.range(start, end), group.flushing.range(start, end));
-        let flow = if range.descending {
-            self.merge(changed.rev(), flushing.rev(), on_disk.rev(), Ordering::Greater, visit)
-        } else {
-            self.merge(changed, flushing, on_disk, Ordering::Less, visit)
-        };
-        // The merge polls the tables before it visits any row, so this holds even if the visitor broke early.
-        if is_read && is_empty.get() {
-            version.empty_ranges.insert(first, bound);
         }
-        flow
+        Ok(())
     }
 
-    /// Merges three sorted sources. `first` is how the next key compares to the others.
-    fn merge<'r>(
-        &mut self,
-        changed: impl Iterator<Item = Row<'r>>,
-        flushing: impl Iterator<Item = Row<'r>>,
-        on_disk: impl Iterator<Item = Result<(UserKey, UserValue), Error>>,
-        first: Ordering,
+    fn scan_group(
+        &self,
+        name: GroupKey,
+        group: &Group,
+        range: &ScanRange<'_>,
         visit: Visit<'_>,
     ) -> Result<ControlFlow<()>, Error> {
-        let (mut changed, mut flushing) = (changed.peekable(), flushing.peekable());
-        let name = self.name;
-        let prefix = name.as_slice();
-        let mut on_disk = on_disk.peekable();
-        loop {
-            // The next key of each source, without the group prefix.
-            let newest = changed.peek().map(|row| row.key);
-            let older = flushing.peek().map(|row| row.key);
-            let oldest = match on_disk.peek() {
-                Some(Ok((key, _))) => Some(&key[4..]),
-                Some(Err(error)) => return Err(error.clone()),
-                None => None,
-            };
-            let precedes = |one: Option<&'_ [u8]>, other: Option<&'_ [u8]>| match (one, other) {
-                (Some(one), Some(other)) => one.cmp(other) == first,
-                (one, _) => one.is_some(),
-            };
-            let (in_newest, in_older, in_oldest) = (
-                newest.is_some() && !precedes(older, newest) && !precedes(oldest, newest),
-                older.is_some() && !precedes(newest, older) && !precedes(oldest, older),
-                oldest.is_some() && !precedes(newest, oldest) && !precedes(older, oldest),
-            );
-            let Some(next) = [(in_newest, newest), (in_older, older), (in_oldest, oldest)]
-                .into_iter()
-                .find_map(|(is_next, key)| key.filter(|_| is_next))
-            else {
-                return Ok(ControlFlow::Continue(()));
-            };
-            self.key.clear();
-            self.key.extend_from_slice(prefix);
-            self.key.extend_from_slice(next);
-            self.has_key = true;
-            let newest = changed.next_if(|_| in_newest);
-            let older = flushing.next_if(|_| in_older);
-            let oldest = on_disk.next_if(|_| in_oldest);
-            let flow = match (newest.or(older), oldest) {
-                (Some(Row { value: Some(value), .. }), _) => visit(&self.key, value.as_slice()),
-                (None, Some(Ok((_, value)))) => visit(&self.key, &value),
-                _ => ControlFlow::Continue(()),
-            };
-            if flow.is_break() {
-                return Ok(flow);
+        let within = |key| (GroupKey::of(key) == name).then(|| name.strip(key));
+        let (start, end) = (within(range.start).unwrap_or_default(), range.end.and_then(within));
+        let range = ScanRange { start, end, ..*range };
+        let families = self.version.runs_of(name, &group.incarnation).into_iter().flat_map(|runs| {
+            let families = runs.families.range(family_of(start)..=end.map_or(Some(u8::MAX), family_of));
+            families.filter(|(family, _)| end.is_none_or(|end| family.as_slice() < end))
+        });
+        let on_disk =
+            families.map(|(&family, runs)| MergingCursor::new(&self.version.files, family, runs, range));
+        let (changed, flushing) = (group.changed.range(start, end), group.flushing.range(start, end));
+        let (mut key, prefix) = (name.as_slice().to_vec(), name.as_slice().len());
+        let visit = &mut |rest: &[u8], value: Option<&[u8]>| {
+            let Some(value) = value else { return ControlFlow::Continue(()) };
+            key.truncate(prefix);
+            key.extend_from_slice(rest);
+            visit(&key, value)
+        };
+        if range.descending {
+            let buffered = newest_of(changed.rev().peekable(), flushing.rev().peekable(), Ordering::Greater);
+            merge(buffered, on_disk.rev(), Ordering::Greater, visit)
+        } else {
+            let buffered = newest_of(changed.peekable(), flushing.peekable(), Ordering::Less);
+            merge(buffered, on_disk, Ordering::Less, visit)
+        }
+    }
+}
+
+/// Merges two memtables. `first` is how a key compares to the later ones.
+fn newest_of<'r>(
+    mut newer: Peekable<impl Iterator<Item = Row<'r>>>,
+    mut older: Peekable<impl Iterator<Item = Row<'r>>>,
+    first: Ordering,
+) -> impl Iterator<Item = Row<'r>> {
+    std::iter::from_fn(move || {
+        let Some(key) = newer.peek().map(|row| row.key) else { return older.next() };
+        older.next_if(|row| row.key.cmp(key) == first).or_else(|| {
+            older.next_if(|row| row.key == key);
+            newer.next()
+        })
+    })
+}
+
+/// Merges the buffered rows with those of one family after another, and visits tombstones too.
+fn merge<'r>(
+    buffered: impl Iterator<Item = Row<'r>>,
+    families: impl Iterator<Item = Result<MergingCursor<'r>, Error>>,
+    first: Ordering,
+    visit: &mut impl FnMut(&[u8], Option<&[u8]>) -> ControlFlow<()>,
+) -> Result<ControlFlow<()>, Error> {
+    let mut buffered = buffered.peekable();
+    for cursor in families {
+        let mut cursor = cursor?;
+        while let Some((key, value)) = cursor.row() {
+            let newer = buffered.next_if(|row| key.cmp(row.key) != first);
+            let (own_key, value) =
+                newer.map_or((key, value), |row| (row.key, row.value.map(Value::as_slice)));
+            if visit(own_key, value).is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+            if newer.is_none_or(|row| row.key == key) {
+                cursor.advance()?;
             }
         }
     }
+    Ok(buffered.try_for_each(|row| visit(row.key, row.value.map(Value::as_slice))))
 }

@@ -1,21 +1,18 @@
 //! A group's memtables. A clone is an O(1) immutable snapshot.
 //!
-//! Keys with the same first byte share a memtable. It begins as a hash memtable, and is kept sorted once it is scanned, or
+//! Each column family has a memtable. It begins as a hash memtable, and is kept sorted once it is scanned, or
 //! changed while a clone exists. Most of a graph's tables, such as those of its history, are not scanned before their flush.
 
 use std::sync::Arc;
 
-use super::{hash_memtable::HashMemtable, row::Row};
+use super::{hash_memtable::HashMemtable, key::Family, row::Row};
 use crate::shared_map::SharedMap;
-
-/// The first byte of a key.
-type Prefix = Option<u8>;
 
 /// A group's buffered rows, keyed without the group prefix.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rows {
     /// In ascending order.
-    memtables: Arc<Vec<(Prefix, Memtable)>>,
+    memtables: Arc<Vec<(Family, Memtable)>>,
     bytes: usize,
 }
 
@@ -25,7 +22,7 @@ enum Memtable {
     Sorted(SharedMap),
 }
 
-fn find(memtables: &[(Prefix, Memtable)], key: &[u8]) -> Result<usize, usize> {
+fn find(memtables: &[(Family, Memtable)], key: &[u8]) -> Result<usize, usize> {
     memtables.binary_search_by_key(&key.first().copied(), |(prefix, _)| *prefix)
 }
 
@@ -50,10 +47,12 @@ impl Rows {
     ) -> impl DoubleEndedIterator<Item = Row<'r>> {
         let memtables = &self.memtables[find(&self.memtables, start).unwrap_or_else(|next| next)..];
         let count = memtables.partition_point(|(prefix, _)| end.is_none_or(|end| prefix.as_slice() < end));
-        memtables[..count].iter().flat_map(move |(_, memtable)| match memtable {
-            Memtable::Hashed(memtable) => Either::Left(memtable.range(start, end)),
-            Memtable::Sorted(map) => Either::Right(map.range(start, end)),
-        })
+        memtables[..count].iter().flat_map(move |(_, memtable)| memtable.range(start, end))
+    }
+
+    /// All rows, by column family.
+    pub(super) fn families(&self) -> impl Iterator<Item = (Family, impl Iterator<Item = Row<'_>>)> {
+        self.memtables.iter().map(|(family, memtable)| (*family, memtable.range(&[], None)))
     }
 
     /// Groups changes by memtable, to share the atomic [`Arc::get_mut`]. The sort must be stable: the last change of a key wins.
@@ -72,6 +71,17 @@ impl Rows {
 }
 
 impl Memtable {
+    fn range<'r>(
+        &'r self,
+        start: &'r [u8],
+        end: Option<&'r [u8]>,
+    ) -> impl DoubleEndedIterator<Item = Row<'r>> {
+        match self {
+            Self::Hashed(memtable) => Either::Left(memtable.range(start, end)),
+            Self::Sorted(map) => Either::Right(map.range(start, end)),
+        }
+    }
+
     /// Returns the change in memory cost.
     fn apply<'r>(&mut self, changes: impl Iterator<Item = Row<'r>>) -> isize {
         let (mut changes, mut delta) = (changes.peekable(), 0);

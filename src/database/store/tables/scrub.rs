@@ -1,11 +1,10 @@
-//! Scrubbing: removes the bytes of deleted rows from all files, for erasure.
+//! Scrubbing: removes the bytes of some groups' deleted rows from all files, for erasure.
+//!
+//! It merges the runs of those groups. Other groups' tables are only copied, if they share a file with the old runs.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, Weak},
-};
+use std::{fs, io};
 
-use super::{Error, OpenTree, Store, lock};
+use super::{Error, Store, directory::DAMAGED, files, lock, schedule::Demand};
 
 /// A scrub in progress.
 #[derive(Debug)]
@@ -14,48 +13,73 @@ pub(super) struct Scrub {
     stage: Stage,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 enum Stage {
     /// The deletions are in the batches up to this one.
     Flushing(u64),
-    /// This tree's count of full compactions must reach this value.
-    Compacting(Weak<OpenTree>, u64),
-    /// Readers may still hold these files.
-    Deleting(Vec<PathBuf>),
+    Merging,
+    Evacuating,
+    /// Readers may still hold files below this id.
+    Deleting(u64),
 }
 
 impl Store {
     /// See [`GraphStore::scrub`](crate::graph_store::GraphStore::scrub).
-    pub(super) fn scrub(&self, request: u64) -> Result<bool, Error> {
-        let (committed, durable) = {
-            let buffer = self.read();
-            buffer.failed.clone().map_or(Ok((buffer.committed, buffer.durable)), Err)?
-        };
-        let (mut scrub, current) = (lock(&self.scrub), self.open_tree());
+    pub(super) fn scrub(&self, request: u64, is_erased: &dyn Fn(&[u8]) -> bool) -> Result<bool, Error> {
+        let (committed, durable) = self.progress()?;
+        let mut scrub = lock(&self.scrub);
         scrub.take_if(|scrub| scrub.request != request);
         let stage = &mut scrub.get_or_insert(Scrub { request, stage: Stage::Flushing(committed) }).stage;
-        match stage {
-            Stage::Flushing(batch) if durable < *batch => self.request_flush(),
-            Stage::Compacting(own, awaited) if own.as_ptr() == Arc::as_ptr(&current) => {
-                // A compaction that failed before may have left old rows behind.
-                if current.tree.full_compactions() >= *awaited
-                    && let (Ok(_no_merge), Ok(_no_flush)) =
-                        (self.merging.try_write(), self.writing.try_lock())
-                    && current.tree.remove_leftovers()
-                {
-                    let failed = |error| Error::of_io("list tables", &error);
-                    let mut obsolete = self.generations.others(&current.generation).map_err(failed)?;
-                    obsolete.extend(current.tree.obsolete_files());
-                    *stage = Stage::Deleting(obsolete);
+        let (mut scheduler, version) = (lock(&self.scheduler), self.version());
+        let (manifest, next_id) = (&version.manifest, self.files.next_id());
+        loop {
+            *stage = match *stage {
+                Stage::Flushing(batch) if durable < batch => {
+                    self.request_flush();
+                    return Ok(false);
                 }
-            }
-            // Damaged tables were rebuilt meanwhile.
-            Stage::Flushing(_) | Stage::Compacting(..) => {
-                *stage = Stage::Compacting(Arc::downgrade(&current), current.tree.request_full_compaction());
-                self.signals.order(|orders| orders.merge = true);
-            }
-            Stage::Deleting(files) => files.retain(|file| file.exists()),
+                Stage::Flushing(_) => {
+                    // A dropped group may be created again before its files are replaced.
+                    let former = manifest.files.values().flat_map(|file| &file.former_groups);
+                    let dropped = former.filter(|group| !manifest.groups.contains_key(group));
+                    let groups = manifest
+                        .groups
+                        .keys()
+                        .filter(|group| is_erased(group.as_slice()))
+                        .chain(dropped)
+                        .copied();
+                    scheduler.demand =
+                        Demand { groups: groups.collect(), flushes_below: next_id, files_below: 0 };
+                    Stage::Merging
+                }
+                Stage::Merging if scheduler.has_merged(manifest)? => {
+                    scheduler.demand.files_below = next_id;
+                    Stage::Evacuating
+                }
+                Stage::Evacuating if scheduler.has_evacuated(manifest) => {
+                    scheduler.demand = Demand::default();
+                    Stage::Deleting(next_id)
+                }
+                Stage::Merging | Stage::Evacuating => {
+                    self.signals.order(|orders| orders.merge = true);
+                    return Ok(false);
+                }
+                Stage::Deleting(below) => {
+                    drop(scheduler);
+                    let files = self.remove_damaged().and_then(|()| files::list(&self.files.directory));
+                    let is_current = |id| id >= below || manifest.files.contains_key(&id);
+                    return Ok(files
+                        .map_err(Error::of_io("list tables"))?
+                        .into_iter()
+                        .all(|(id, _)| is_current(id)));
+                }
+            };
         }
-        Ok(matches!(stage, Stage::Deleting(files) if files.is_empty()))
+    }
+
+    /// Removes the old tables that a migration has kept, which may hold erased rows.
+    fn remove_damaged(&self) -> io::Result<()> {
+        let path = self.files.directory.join(DAMAGED);
+        if fs::exists(&path)? { fs::remove_dir_all(path) } else { Ok(()) }
     }
 }

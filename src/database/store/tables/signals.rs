@@ -1,8 +1,16 @@
 //! The requests to the background threads, and their pauses.
 
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::{
+    sync::{Condvar, Mutex, PoisonError},
+    time::Duration,
+};
 
-use super::{QUIET_INTERVAL, RETRY_INTERVAL, lock};
+use super::lock;
+
+/// The delay before a retry when the disk is full or file descriptors are exhausted.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// An idle compaction starts when few writes have arrived for this long.
+const QUIET_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct Signals {

@@ -1,11 +1,8 @@
 //! The store without threads. A simulator decides when each piece of background work happens, so a seed repeats it.
 
-use std::{
-    path::Path,
-    sync::{Arc, Mutex},
-};
+use std::sync::{Arc, Mutex};
 
-use super::{Error, Store, Tables, TablesOptions, lock};
+use super::{Directory, Error, Store, Tables, TablesOptions, lock};
 
 /// A piece of the background threads' work.
 #[doc(hidden)]
@@ -13,7 +10,7 @@ use super::{Error, Store, Tables, TablesOptions, lock};
 pub enum TablesStep {
     /// Freezes the memtables, unless a flush has begun.
     BeginFlush,
-    /// Writes the frozen memtables as a table.
+    /// Writes the frozen memtables as runs.
     FinishFlush,
     /// Runs the compactions that are due.
     Merge,
@@ -22,8 +19,9 @@ pub enum TablesStep {
 }
 
 impl Tables {
-    pub(crate) fn open_stepped(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
-        let store = Store { stepped: Some(Mutex::default()), ..Store::open(directory, options)? };
+    pub(crate) fn open_stepped(directory: Directory, options: &TablesOptions) -> Result<Self, Error> {
+        let mut store = Store::open(directory, options)?;
+        store.stepped = Some(Mutex::default());
         // No other thread could end the cause of a failure, so nothing is retried.
         store.signals.order(|orders| orders.stop = true);
         Ok(Self {
@@ -44,8 +42,8 @@ impl Store {
         match step {
             TablesStep::BeginFlush => *flush = flush.take().or_else(|| self.write().begin_flush()),
             TablesStep::FinishFlush => flush.take().iter().for_each(|flush| self.finish_flush(flush)),
-            TablesStep::Merge => self.merge(|tree| tree.compact(false)),
-            TablesStep::IdleMerge => self.merge(|tree| tree.compact(true)),
+            TablesStep::Merge => self.compact(false),
+            TablesStep::IdleMerge => self.compact(true),
         }
     }
 }

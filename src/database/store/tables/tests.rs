@@ -1,362 +1,383 @@
-use std::{cell::RefCell, fs, ops::ControlFlow, sync::mpsc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+};
+
+use proptest::{collection::vec, prelude::*};
 
 use super::*;
 
-thread_local! {
-    /// The tables that a reader finds damaged during the next merge.
-    static FOUND_DAMAGED: RefCell<Option<Arc<Generation>>> = const { RefCell::new(None) };
-}
+impl Tables {
+    /// Runs the idle compactions on the calling thread.
+    pub(crate) fn merge_now(&self) {
+        self.store.compact(true);
+    }
 
-#[test]
-fn damage_that_a_reader_notices_during_a_merge_does_not_stop_the_store() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
-    let change = Row { key: &[0, 0, 0, 1, 1], value: Some(Value::Small(b"x")), fresh: true };
-    tables.commit(once(change)).expect("the store is healthy");
-    tables.persist().expect("there is room");
-    FOUND_DAMAGED.set(Some(Arc::clone(&tables.store.open_tree().generation)));
-    tables.store.merge(|_| match FOUND_DAMAGED.take() {
-        Some(generation) => {
-            generation.damaged.store(true, Relaxed);
-            Err(Error::Damaged { action: "merge", cause: "a bit was flipped".to_owned() })
-        }
-        None => Ok(false),
-    });
-    assert!(tables.progress().is_ok(), "it copied what can be read, and goes on");
-    let view = tables.store.open_tree().version();
-    assert!(view.range(vec![0, 0, 0, 1], None).next().is_some_and(|row| row.is_ok()), "the row is there");
-}
-
-/// The key of one of many rows of four groups. Neighbours in number lie far apart.
-fn scattered(number: u64) -> Vec<u8> {
-    let hash = xxhash_rust::xxh3::xxh3_128(&number.to_le_bytes());
-    [&[0, 0, 0, number as u8 % 4][..], &hash.to_be_bytes()].concat()
+    pub(crate) fn runs_max(&self) -> usize {
+        self.store.read().runs_max()
+    }
 }
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
-type Found = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// Rows of which a block holds eight.
-fn numbered(numbers: impl Iterator<Item = u64>) -> Map {
-    numbers.map(|number| (scattered(number), number.to_le_bytes().repeat(64))).collect()
+/// A store without threads or a cache, which would hide damage.
+fn try_open(directory: &Path) -> Result<Tables, Error> {
+    Tables::open_stepped(
+        Directory::lock(directory)?,
+        &TablesOptions { cache_bytes: 0, ..TablesOptions::default() },
+    )
 }
 
-/// Puts rows into a table of their own, and removes others there.
-fn flush(tables: &Tables, rows: &Map, removed: &Map) {
+fn open(directory: &Path) -> Tables {
+    try_open(directory).expect("the store is healthy")
+}
+
+/// The key of one of many rows of four groups with two families each. Neighbours in number lie far apart.
+fn scattered(number: u64) -> Vec<u8> {
+    let hash = xxhash_rust::xxh3::xxh3_128(&number.to_le_bytes());
+    [&[0, 0, 0, number as u8 % 4, number as u8 % 8][..], &hash.to_be_bytes()].concat()
+}
+
+/// Incompressible rows of which a block holds eight.
+fn numbered(numbers: impl Iterator<Item = u64>) -> Map {
+    let noise = |number: u64| {
+        let mut value = vec![0; 500];
+        blake3::Hasher::new().update(&number.to_le_bytes()).finalize_xof().fill(&mut value);
+        value
+    };
+    numbers.map(|number| (scattered(number), noise(number))).collect()
+}
+
+fn of_group(rows: &Map, group: u8) -> Map {
+    rows.clone().into_iter().filter(|(key, _)| key[3] == group).collect()
+}
+
+fn commit(tables: &Tables, rows: &Map, removed: &Map) -> Result<(), Error> {
     let rows = rows.iter().map(|(key, value)| (key, Some(Bytes::copy_from_slice(value))));
     let changes: Vec<_> = rows.chain(removed.keys().map(|key| (key, None))).collect();
-    let changes =
-        changes.iter().map(|(key, value)| Row { key, value: value.as_ref().map(Value::of), fresh: false });
-    tables.commit(changes).expect("the store is healthy");
-    tables.persist().expect("there is room");
+    tables.commit(changes.iter().map(|(key, value)| Row {
+        key,
+        value: value.as_ref().map(Value::of),
+        fresh: false,
+    }))
 }
 
-fn scan(tables: &Tables, range: &ScanRange<'_>) -> Result<Found, Error> {
+/// Puts rows into runs of their own, and removes others there. It starts no compaction.
+fn flush(tables: &Tables, rows: &Map, removed: &Map) {
+    commit(tables, rows, removed).expect("the store is healthy");
+    tables.store.flush();
+}
+
+fn scan(view: &TablesView, range: &ScanRange<'_>) -> Result<Map, Error> {
     let mut rows = Vec::new();
-    tables.view().scan(range, &mut |key, value| {
+    view.scan(range, &mut |key, value| {
         rows.push((key.to_vec(), value.to_vec()));
         ControlFlow::Continue(())
     })?;
-    Ok(rows)
+    assert!(rows.is_sorted_by(|one, next| one.0 != next.0 && (one.0 > next.0) == range.descending));
+    Ok(Map::from_iter(rows))
+}
+
+fn scan_group(tables: &Tables, group: u8) -> Result<Map, Error> {
+    scan(
+        &tables.view(),
+        &ScanRange { start: &[0, 0, 0, group], end: Some(&[0, 0, 0, group + 1]), descending: false },
+    )
+}
+
+fn table_files(directory: &Path) -> BTreeSet<PathBuf> {
+    files::list(directory).expect("it can be listed").into_iter().map(|(_, path)| path).collect()
+}
+
+fn is_in_a_file(directory: &Path, bytes: &[u8]) -> bool {
+    table_files(directory)
+        .iter()
+        .any(|path| fs::read(path).unwrap().windows(bytes.len()).any(|window| window == bytes))
+}
+
+fn scrub(tables: &Tables, request: u64, group: u8) -> bool {
+    (0..4).any(|_| {
+        tables.store.wait_beyond(0);
+        tables.scrub(request, &|key| key[3] == group).expect("the store is healthy")
+    })
 }
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_look_up_reads_a_few_blocks_however_large_the_tables_are() {
-    const ROWS: u64 = 40_000;
-    const LOOK_UPS: u64 = 500;
+fn a_lookup_reads_a_few_blocks_however_large_the_runs_are() {
+    const ROWS: u64 = 80_000;
+    const LOOKUPS: u64 = 500;
     let bytes_read = || {
         let counters = fs::read_to_string("/proc/thread-self/io").expect("Linux counts");
         let read = counters.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse::<u64>().ok());
         read.expect("it says what was read")
     };
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let options = TablesOptions { cache_bytes: 32 << 10, ..TablesOptions::default() };
-    let tables = Tables::open(directory.path(), &options).expect("a new directory");
-    let look_up = |which: &str| {
-        for (first, is_there) in [(0, true), (10 * ROWS, false)] {
-            let before = bytes_read();
-            for number in first..first + LOOK_UPS {
-                assert_eq!(tables.get(&scattered(number)).expect("the store is healthy").is_some(), is_there);
-            }
-            let bytes = (bytes_read() - before) / LOOK_UPS;
-            assert!(bytes <= 20 << 10, "{bytes} bytes a look-up in {which} tables; found: {is_there}");
-        }
-    };
-    flush(&tables, &numbered(0..ROWS), &Map::new());
-    look_up("flushed");
-    // This moves the first table out of level 0.
-    tables.wait_for_merges();
-    for first in [ROWS, 2 * ROWS] {
-        flush(&tables, &numbered(first..first + ROWS / 4), &Map::new());
-    }
-    tables.wait_for_merges();
-    tables.merge_now();
-    assert_eq!(tables.newest_runs(), 0);
-    look_up("merged");
-}
-
-/// An index partition covers about 400 of these rows, and a filter partition about 3,000.
-#[test]
-fn reads_find_rows_across_index_and_filter_partitions() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
-    let (mut all, later, removed) =
-        (numbered(0..7_000), numbered(7_000..8_000), numbered((0..7_000).step_by(7)));
-    flush(&tables, &all, &Map::new());
-    flush(&tables, &later, &removed);
-    all.extend(later);
-    let keys: Vec<_> = all.keys().cloned().collect();
-    all.retain(|key, _| !removed.contains_key(key));
-    for three in keys.windows(3) {
-        let (start, end) = (&three[0], &three[2]);
-        assert_eq!(
-            tables.get(start).expect("the store is healthy").as_deref(),
-            all.get(start).map(Vec::as_slice)
+    let directory = tempfile::tempdir().unwrap();
+    let tables = open(directory.path());
+    let key = |number| scattered(8 * number);
+    flush(&tables, &(0..ROWS).map(|number| (key(number), key(number).repeat(10))).collect(), &Map::new());
+    for (first, is_there, bytes_max) in [(0, true, 24 << 10), (ROWS, false, 5 << 10)] {
+        let before = bytes_read();
+        assert!(
+            (first..first + LOOKUPS).all(|number| tables.get(&key(number)).unwrap().is_some() == is_there)
         );
-        for descending in [false, true] {
-            let range = ScanRange { start, end: Some(end), descending };
-            let mut found = scan(&tables, &range).expect("the store is healthy");
-            if descending {
-                found.reverse();
-            }
-            assert!(found.iter().map(|(key, value)| (key, value)).eq(all.range(start.clone()..end.clone())));
-        }
+        let bytes = (bytes_read() - before) / LOOKUPS;
+        assert!(bytes <= bytes_max, "{bytes} bytes a lookup; found: {is_there}");
     }
-    let everything = ScanRange { start: &[], end: None, descending: true };
-    assert!(scan(&tables, &everything).expect("the store is healthy").into_iter().eq(all.into_iter().rev()));
-}
-
-/// Rewrites a store's tables with unpartitioned indexes and filters, as earlier versions wrote them.
-fn rewrite_unpartitioned(directory: &Path) {
-    use lsm_tree::{AbstractTree, Config, SeqNo, SequenceNumberCounter, config::PartitioningPolicy};
-    let sequence = SequenceNumberCounter::new(100);
-    let tree = Config::new(directory.join("1"), sequence.clone(), sequence)
-        .filter_block_partitioning_policy(PartitioningPolicy::all(false))
-        .index_block_partitioning_policy(PartitioningPolicy::all(false))
-        .data_block_compression_policy(lsm_tree::config::CompressionPolicy::all(
-            lsm_tree::CompressionType::Lz4,
-        ));
-    tree.open().and_then(|tree| tree.major_compact(u64::MAX, SeqNo::MAX)).expect("the store is healthy");
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("there is room");
-    for entry in fs::read_dir(from).expect("it is there").map(|entry| entry.expect("it can be read")) {
-        match entry.path().is_dir() {
-            true => copy(&entry.path(), &to.join(entry.file_name())),
-            false => drop(fs::copy(entry.path(), to.join(entry.file_name())).expect("there is room")),
-        }
-    }
-}
-
-/// Reads a damaged store. Each group must be intact or report damage, and the store must keep working. Returns the number of
-/// intact groups.
-fn intact_groups(tables: &Tables, all: &Map) -> usize {
-    let whole = || {
-        let is_whole = |group: &u8| {
-            let (start, end) = (vec![0, 0, 0, *group], vec![0, 0, 0, *group + 1]);
-            let rows = all.range(start.clone()..end.clone());
-            let read = rows.clone().step_by(40).try_for_each(|(key, value)| {
-                tables.get(key).map(|found| assert_eq!(found.as_deref(), Some(&value[..])))
-            });
-            let range = ScanRange { start: &start, end: Some(&end), descending: false };
-            match read.and(scan(tables, &range)) {
-                Ok(found) => assert!(found.iter().map(|(key, value)| (key, value)).eq(rows)),
-                Err(Error::Damaged { .. }) => return false,
-                Err(other) => panic!("{other}"),
-            }
-            true
-        };
-        (0..4).filter(is_whole).count()
-    };
-    let before = whole();
-    tables.progress().expect("it goes on");
-    tables.wait_for_merges();
-    let new = Map::from([(vec![0, 0, 0, 9], vec![1])]);
-    flush(tables, &new, &Map::new());
-    let after = whole();
-    assert!(after >= before, "the rebuild lost a readable group");
-    after
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "a store that hangs must not take the test with it")]
-fn damage_anywhere_in_a_table_is_never_a_wrong_row_and_never_stops_the_store() {
-    let all = numbered(0..600);
-    for is_partitioned in [true, false] {
-        let sound = tempfile::tempdir().expect("a temporary directory");
-        let tables = Tables::open(sound.path(), &TablesOptions::default()).expect("a new directory");
-        flush(&tables, &all, &Map::new());
-        tables.wait_for_merges();
-        drop(tables);
-        if !is_partitioned {
-            rewrite_unpartitioned(sound.path());
+fn reads_cross_blocks_tables_and_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let tables = open(directory.path());
+    // The keys differ only beyond the prefix that bounds a run.
+    let key = |number: u64| [&[0, 0, 0, 1][..], &[7; 12], &number.to_be_bytes()].concat();
+    let large = |(number, value): (u64, Vec<u8>)| (key(2 * number), value);
+    let noise = numbered(0..140).into_values().flatten().collect::<Vec<_>>();
+    let all = Map::from_iter((0..600).map(|number| (number, noise[number as usize..].to_vec())).map(large));
+    flush(&tables, &all, &Map::new());
+    assert_eq!(table_files(directory.path()).len(), 2);
+    for number in (0..1200).step_by(3) {
+        let (start, end) = (key(number), key(number + 5));
+        assert_eq!(tables.get(&start).unwrap().as_deref(), all.get(&start).map(Vec::as_slice));
+        for descending in [false, true] {
+            let found =
+                scan(&tables.view(), &ScanRange { start: &start, end: Some(&end), descending }).unwrap();
+            assert!(found.iter().eq(all.range(start.clone()..end.clone())));
         }
-        let names = fs::read_dir(sound.path().join("1/tables")).expect("there are tables");
-        let names: Vec<_> = names.map(|entry| entry.expect("it can be read").file_name()).collect();
-        let [name] = &names[..] else { panic!("{names:?}") };
-        let name = Path::new("1/tables").join(name);
-        let bytes = fs::read(sound.path().join(&name)).expect("it can be read");
-        // The index, the filter and the metadata follow the rows.
-        let tail = bytes.len() - 5_000;
-        let places = (0..tail)
-            .step_by(tail / 8)
-            .chain((tail..bytes.len()).step_by(131))
-            .chain((bytes.len() - 40..bytes.len()).step_by(3));
-        let flipped = places.map(|place| {
-            let mut bytes = bytes.clone();
-            bytes[place] ^= 4;
-            (format!("byte {place} of {}", bytes.len()), bytes)
-        });
-        let cut = [0, tail].map(|length| (format!("cut to {length} bytes"), bytes[..length].to_vec()));
-        let mut outcomes = BTreeSet::new();
-        for (what, bytes) in flipped.chain(cut) {
-            // A store that is opened before the damage has read only its metadata.
-            for is_open in [false, true] {
-                let directory = tempfile::tempdir().expect("a temporary directory");
-                copy(sound.path(), directory.path());
-                let (all, name, bytes) = (all.clone(), name.clone(), bytes.clone());
-                let (tell, told) = mpsc::channel();
-                std::thread::spawn(move || {
-                    let damage = || fs::write(directory.path().join(&name), &bytes).expect("there is room");
-                    // A cache would hide it.
-                    let options = TablesOptions { cache_bytes: 0, ..TablesOptions::default() };
-                    (!is_open).then(damage);
-                    let whole = match Tables::open(directory.path(), &options) {
-                        Ok(tables) => {
-                            is_open.then(damage);
-                            Some(intact_groups(&tables, &all))
-                        }
-                        Err(Error::Damaged { .. }) => None,
-                        Err(other) => panic!("{other}"),
-                    };
-                    tell.send(whole)
-                });
-                let outcome = told.recv_timeout(Duration::from_secs(60));
-                let case = format!("{what}; in pieces: {is_partitioned}, open: {is_open}");
-                outcomes.insert(outcome.unwrap_or_else(|error| panic!("{case}: {error}")));
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// Short keys over a small alphabet are often prefixes of each other, and of the bounds.
+    #[test]
+    fn reads_of_many_runs_match_an_ordered_map(
+        flushes in vec((vec((vec(0_u8..3, 0..5), 0_usize..900), 0..150), any::<bool>()), 1..12),
+        ranges in vec((vec(0_u8..3, 0..4), proptest::option::of(vec(0_u8..3, 0..4))), 8),
+    ) {
+        let directory = tempfile::tempdir().unwrap();
+        let (tables, mut model) = (open(directory.path()), Map::new());
+        let whole = |key: &[u8]| [&[0, 0, 0, 1], key].concat();
+        for (changes, merges) in flushes {
+            tables.store.flush();
+            if merges {
+                tables.merge_now();
+            }
+            let changes = changes.into_iter().map(|(key, bytes)| (whole(&key), vec![bytes as u8; bytes]));
+            let (removed, rows): (Map, Map) = Map::from_iter(changes).into_iter().partition(|(_, value)| value.len() % 3 == 1);
+            commit(&tables, &rows, &removed).unwrap();
+            model.extend(rows);
+            model.retain(|key, _| !removed.contains_key(key));
+            for (start, end) in &ranges {
+                let (start, end) = (whole(start), end.as_deref().map(whole));
+                prop_assert_eq!(tables.get(&start).unwrap().map(Vec::from), model.get(&start).cloned());
+                let expected = model.range(start.clone()..).take_while(|(key, _)| end.as_ref().is_none_or(|end| *key < end));
+                for descending in [false, true] {
+                    let found = scan(&tables.view(), &ScanRange { start: &start, end: end.as_deref(), descending }).unwrap();
+                    prop_assert_eq!(found, Map::from_iter(expected.clone().map(|(key, value)| (key.clone(), value.clone()))));
+                }
             }
         }
-        let expected = [None, Some(0), Some(3), Some(4)];
-        assert!(expected.iter().all(|outcome| outcomes.contains(outcome)), "{outcomes:?}");
     }
 }
 
-/// A tree with three tables that are worth compacting, and no compaction thread.
-fn unmerged(directory: &Path) -> (Tree, Arc<Generation>) {
-    let generation = Generations::lock(directory).and_then(|all| all.latest()).expect("a new directory");
-    let tree = Tree::open(&generation.path, &TablesOptions::default()).expect("a new directory");
-    tree.keep_only((0..4).map(Space).collect());
-    for first in 0..3 {
-        let rows = numbered((first..300).step_by(3)).into_iter();
-        tree.write(rows.map(|(key, value)| (key, Some(value)))).expect("there is room");
-    }
-    (tree, Arc::new(generation))
+/// Each group must be intact or report damage, and the store must keep working. Returns the number of intact groups.
+fn intact_groups(tables: &Tables, all: &Map) -> usize {
+    let is_intact = |group: &u8| {
+        let rows = of_group(all, *group);
+        let read = rows.iter().try_for_each(|(key, value)| {
+            tables.get(key).map(|found| assert_eq!(found.as_deref(), Some(&value[..])))
+        });
+        match read.and_then(|()| scan_group(tables, *group)) {
+            Ok(found) => assert_eq!(found, rows),
+            Err(Error::Damaged { .. }) => return false,
+            Err(other) => panic!("{other}"),
+        }
+        true
+    };
+    let intact = (0..4).filter(is_intact).count();
+    flush(tables, &Map::from([(vec![0, 0, 0, 9], vec![1])]), &Map::new());
+    assert!(tables.progress().is_ok_and(|(committed, durable)| committed == durable));
+    intact
 }
 
-fn files(generation: &Generation) -> usize {
-    fs::read_dir(generation.path.join("tables")).expect("there are tables").count()
+#[test]
+fn damage_anywhere_in_a_file_costs_one_group_and_is_never_a_wrong_row() {
+    let (directory, all) = (tempfile::tempdir().unwrap(), numbered(0..80));
+    flush(&open(directory.path()), &all, &Map::new());
+    let path = table_files(directory.path()).pop_first().unwrap();
+    let sound = fs::read(&path).unwrap();
+    let intact_with = |bytes: &[u8]| {
+        fs::write(&path, bytes).unwrap();
+        let tables = open(directory.path());
+        tables.drop_group(&[0, 0, 0, 9]);
+        intact_groups(&tables, &all)
+    };
+    // The index and the filter follow the rows.
+    let tail = sound.len() - 200;
+    for place in (0..tail).step_by(tail / 20).chain((tail..sound.len()).step_by(3)) {
+        let mut bytes = sound.clone();
+        bytes[place] ^= 4;
+        assert_eq!(intact_with(&bytes), 3, "byte {place} of {}", sound.len());
+    }
+    assert_eq!([0, tail, sound.len()].map(|bytes| intact_with(&sound[..bytes])), [0, 3, 4]);
+    fs::remove_file(&path).unwrap();
+    assert_eq!(intact_groups(&open(directory.path()), &all), 0);
+}
+
+#[test]
+fn a_group_that_a_merge_finds_damaged_is_refused_until_it_is_replaced() {
+    let (directory, all) = (tempfile::tempdir().unwrap(), numbered(0..240));
+    let tables = open(directory.path());
+    flush(&tables, &numbered(0..80), &Map::new());
+    let path = table_files(directory.path()).pop_first().unwrap();
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[0] ^= 1;
+    fs::write(path, bytes).unwrap();
+    [80..160, 160..240].into_iter().for_each(|rows| flush(&tables, &numbered(rows), &Map::new()));
+
+    tables.merge_now();
+    assert_eq!(tables.runs_max(), 1, "the other groups are merged");
+    assert!(matches!(commit(&tables, &numbered(0..1), &Map::new()), Err(Error::Damaged { .. })));
+    assert_eq!(intact_groups(&tables, &all), 3);
+
+    // The intact blocks stay on disk, for a node that has no other copy.
+    drop(tables);
+    let tables = open(directory.path());
+    assert!(tables.get(&scattered(4)).is_ok_and(|row| row.is_some()));
+    assert!(scan_group(&tables, 0).is_err());
+    tables.drop_group(&[0, 0, 0, 0]);
+    flush(&tables, &of_group(&all, 0), &Map::new());
+    assert_eq!(intact_groups(&tables, &all), 4);
+}
+
+#[test]
+fn no_damage_to_the_manifest_goes_unnoticed() {
+    let (directory, all) = (tempfile::tempdir().unwrap(), numbered(0..8));
+    flush(&open(directory.path()), &all, &Map::new());
+    let path = directory.path().join(manifest::FILE);
+    let sound = fs::read(&path).unwrap();
+    let flipped = (0..sound.len()).map(|place| {
+        let mut bytes = sound.clone();
+        bytes[place] ^= 1;
+        bytes
+    });
+    for (case, bytes) in flipped.chain([Vec::new()]).enumerate() {
+        fs::write(&path, bytes).unwrap();
+        assert!(matches!(try_open(directory.path()), Err(Error::Damaged { .. })), "{case}");
+    }
+    fs::remove_file(&path).unwrap();
+    assert!(matches!(try_open(directory.path()), Err(Error::Damaged { .. })));
+    fs::write(&path, sound).unwrap();
+    assert_eq!(intact_groups(&open(directory.path()), &all), 4, "the attempts have removed nothing");
 }
 
 #[test]
 fn a_store_that_closes_does_not_wait_for_a_merge() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let (tree, generation) = unmerged(directory.path());
-    tree.stop_merging();
-    assert_eq!(tree.compact(true), Ok(false));
-    assert_eq!(tree.newest_runs(), 3);
-    assert_eq!(tree.version(&generation).range(Vec::new(), None).flatten().count(), 300);
+    let directory = tempfile::tempdir().unwrap();
+    let tables = open(directory.path());
+    (0..3).for_each(|first| flush(&tables, &numbered((first..300).step_by(3)), &Map::new()));
+    let (version, before) = (tables.store.version(), table_files(directory.path()));
+    let tasks = lock(&tables.store.scheduler).begin(&version.manifest, true, u64::MAX);
+    tables.store.is_closing.store(true, Relaxed);
+    assert!(tables.store.run_tasks(&tasks).is_err());
+    assert_eq!((tables.runs_max(), table_files(directory.path())), (3, before));
 }
 
 #[test]
-fn a_store_that_closes_does_not_wait_for_a_rebuild() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let open = || Tables::open(directory.path(), &TablesOptions::default()).expect("the store is healthy");
-    let (tables, all) = (open(), numbered(0..300));
-    flush(&tables, &all, &Map::new());
-    tables.store.open_tree().tree.stop_merging();
-    assert_eq!(tables.store.rebuild(), Err(Error::Busy { action: "go on" }));
-    drop(tables);
-    assert!(!directory.path().join("2").exists() && !directory.path().join("2.new").exists());
-    assert_eq!(intact_groups(&open(), &all), 4);
-}
-
-#[test]
-fn only_orphaned_tables_are_removed() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let (tree, generation) = unmerged(directory.path());
-    let (reader, current) = (tree.version(&generation), generation.path.join("current"));
-    let earlier = fs::read(&current).expect("it names the manifest");
-    assert_eq!(tree.compact(true), Ok(true));
-    fs::write(generation.path.join("tables/99"), b"half a table").expect("there is room");
-
-    // As after a change of the manifest that failed at its end.
-    let later = fs::read(&current).expect("it names the manifest");
-    fs::write(&current, earlier).expect("there is room");
-    tree.remove_leftovers();
-    assert_eq!(fs::read(&current).ok(), Some(later), "the disk must not name tables that are removed");
-    assert_eq!(files(&generation), 4, "the merged table, and those of the reader");
-    assert_eq!(reader.range(Vec::new(), None).flatten().count(), 300);
+fn a_file_is_deleted_after_its_last_reader_or_at_the_next_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let (tables, files) = (open(directory.path()), || table_files(directory.path()).len());
+    (0..3).for_each(|first| flush(&tables, &numbered((first..300).step_by(3)), &Map::new()));
+    let reader = tables.view();
+    tables.merge_now();
+    assert_eq!((files(), scan(&reader, &ScanRange::default())), (4, Ok(numbered(0..300))));
     drop(reader);
-    assert_eq!(files(&generation), 1);
+    assert_eq!(files(), 1);
+    fs::write(directory.path().join("999.sst"), b"half a table").unwrap();
+    drop(tables);
+    assert_eq!((intact_groups(&open(directory.path()), &numbered(0..300)), files()), (4, 2));
 }
 
 #[test]
-fn no_damage_to_the_list_of_tables_goes_unnoticed() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let path = unmerged(directory.path()).1.path.clone();
-    let open = || Tree::open(&path, &TablesOptions::default()).map(|tree| tree.newest_runs());
-    for file in ["current", "v3"].map(|name| path.join(name)) {
-        let sound = fs::read(&file).expect("it is there");
-        let flipped = (0..sound.len()).map(|place| {
-            let mut bytes = sound.clone();
-            bytes[place] ^= 1;
-            bytes
-        });
-        for (case, bytes) in flipped.chain([Vec::new()]).enumerate() {
-            fs::write(&file, bytes).expect("there is room");
-            assert!(matches!(open(), Err(Error::Damaged { .. })), "{}: {case}", file.display());
-        }
-        fs::remove_file(&file).expect("it is there");
-        assert!(matches!(open(), Err(Error::Damaged { .. })), "without {}", file.display());
-        fs::write(&file, sound).expect("there is room");
-    }
-    assert_eq!(open(), Ok(3), "the attempts have removed nothing");
-}
-
-/// A count or length that is used before its checksum is verified must not exhaust memory.
-#[test]
-fn no_flipped_bit_at_the_end_of_a_table_ends_the_process() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let path = unmerged(directory.path()).1.path.clone();
-    let table = fs::read_dir(path.join("tables")).expect("there are tables").next();
-    let table = table.expect("there are three").expect("it can be read").path();
-    let sound = fs::read(&table).expect("it is there");
-    let list = sound.windows(4).rposition(|magic| magic == b"TOC!").expect("it has a list of sections");
-    // The last eight bytes are never read.
-    for (place, bit) in (list..sound.len() - 8).flat_map(|place| [(place, 1), (place, 128)]) {
-        let mut bytes = sound.clone();
-        bytes[place] ^= bit;
-        fs::write(&table, bytes).expect("there is room");
-        let opened = Tree::open(&path, &TablesOptions::default());
-        assert!(matches!(opened, Err(Error::Damaged { .. })), "{}, {bit}: {opened:?}", place - list);
-    }
-    fs::write(&table, sound).expect("there is room");
-    // The library ignores such names.
-    fs::create_dir(path.join("tables/._1")).expect("there is room");
-    assert_eq!(Tree::open(&path, &TablesOptions::default()).map(|tree| tree.newest_runs()), Ok(3));
-}
-
-#[test]
-fn a_recreated_group_is_not_lost_with_its_old_rows() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
-    flush(&tables, &numbered(0..2), &Map::new());
+fn a_group_that_is_replaced_during_its_merge_keeps_its_new_rows() {
+    let directory = tempfile::tempdir().unwrap();
+    let tables = open(directory.path());
+    (0..3).for_each(|first| flush(&tables, &numbered((first..300).step_by(3)), &Map::new()));
+    let version = tables.store.version();
+    let tasks = lock(&tables.store.scheduler).begin(&version.manifest, true, u64::MAX);
     tables.drop_group(&[0, 0, 0, 0]);
-    let change = Row { key: &scattered(4), value: Some(Value::Small(b"x")), fresh: true };
-    tables.commit(once(change)).expect("the store is healthy");
-    tables.store.write().lose(&[0, 1].map(|number| GroupKey::of(&scattered(number))).into());
-    assert_eq!(tables.get(change.key), Ok(change.value.map(Value::to_bytes)));
-    assert_eq!(tables.get(&scattered(1)), Err(Error::lost()));
+    flush(&tables, &numbered(400..401), &Map::new());
+    tables.store.run_tasks(&tasks).unwrap();
+    lock(&tables.store.scheduler).end(&tasks);
+    assert_eq!(scan_group(&tables, 0), Ok(numbered(400..401)));
+    drop(version);
+    let old = &numbered(0..1)[&scattered(0)];
+    assert!(is_in_a_file(directory.path(), old), "the merge has written it");
+    assert!(scrub(&tables, 1, 0) && !is_in_a_file(directory.path(), old));
+}
+
+#[test]
+fn an_erasure_rewrites_only_files_that_its_group_has_used() {
+    let directory = tempfile::tempdir().unwrap();
+    let (tables, mut all) = (open(directory.path()), numbered(0..400));
+    flush(&tables, &of_group(&all, 1), &Map::new());
+    let other = table_files(directory.path());
+    flush(&tables, &all, &Map::new());
+    let (key, value) = all.remove_entry(&scattered(0)).unwrap();
+    commit(&tables, &Map::new(), &numbered(0..1)).unwrap();
+
+    let reader = tables.view();
+    assert!(!scrub(&tables, 1, 0), "a reader has the old file");
+    drop(reader);
+    assert!(scrub(&tables, 1, 0));
+    assert!(!is_in_a_file(directory.path(), &value) && !is_in_a_file(directory.path(), &key[7..]));
+    assert!(table_files(directory.path()).is_superset(&other));
+    assert_eq!(intact_groups(&tables, &all), 4);
+}
+
+#[test]
+fn a_damaged_group_fails_only_its_own_erasure() {
+    let (directory, all) = (tempfile::tempdir().unwrap(), numbered(0..80));
+    let tables = open(directory.path());
+    flush(&tables, &all, &Map::new());
+    flush(&tables, &Map::new(), &numbered(0..4));
+    // The last group's tables lose their end.
+    let file = fs::File::options().write(true).open(directory.path().join("2.sst")).unwrap();
+    file.set_len(file.metadata().unwrap().len() - 1000).unwrap();
+    assert!(scan_group(&tables, 3).is_err());
+
+    assert!(matches!(tables.scrub(1, &|key| key[3] == 3), Err(Error::Damaged { .. })));
+    assert!(scrub(&tables, 2, 0) && !is_in_a_file(directory.path(), &all[&scattered(0)]));
+    assert!(is_in_a_file(directory.path(), &all[&scattered(11)]), "the damaged group keeps its intact rows");
+}
+
+#[test]
+fn an_erasure_reaches_the_old_tables_of_a_group_that_returns_meanwhile() {
+    let (directory, all) = (tempfile::tempdir().unwrap(), numbered(0..80));
+    let tables = open(directory.path());
+    flush(&tables, &numbered((0..80).filter(|number| number % 4 != 1)), &Map::new());
+    tables.drop_group(&[0, 0, 0, 0]);
+    // The merge of these runs keeps the scrub from going on at once.
+    (0..2).for_each(|_| flush(&tables, &numbered(1..2), &Map::new()));
+    assert_eq!(tables.scrub(1, &|key| key[3] < 2), Ok(false));
+    flush(&tables, &numbered(4..5), &Map::new());
+    assert!(scrub(&tables, 1, 0) && !is_in_a_file(directory.path(), &all[&scattered(0)]));
+}
+
+#[test]
+fn a_file_that_is_mostly_garbage_is_replaced() {
+    let (directory, all) = (tempfile::tempdir().unwrap(), numbered(0..800));
+    let tables = open(directory.path());
+    flush(&tables, &all, &Map::new());
+    let before = tables.disk_bytes();
+    (0..3).for_each(|group| tables.drop_group(&[0, 0, 0, group]));
+    tables.persist().unwrap();
+    assert!(tables.disk_bytes() < before / 3);
+    drop(tables);
+    assert_eq!(scan(&open(directory.path()).view(), &ScanRange::default()), Ok(of_group(&all, 3)));
 }

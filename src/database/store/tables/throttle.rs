@@ -11,8 +11,8 @@ const ROWS_PER_PAUSE: u32 = 8192;
 const PAUSE_RATIO_MAX: u32 = 10;
 /// … and at most this, which a store that closes waits for.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// With this many tables beyond those that start a compaction there is no pause.
-pub(super) const OVERDUE_MAX: u32 = 32;
+/// With this many runs beyond those that are due for a compaction there is no pause.
+const OVERDUE_MAX: u32 = 32;
 
 /// Pauses a compaction, by the CPU time that it has used and waited for since its last pause.
 #[derive(Default)]
@@ -24,14 +24,18 @@ pub(super) struct CompactionThrottle {
 impl CompactionThrottle {
     /// Counts a row, and pauses if that is due.
     #[expect(clippy::disallowed_methods, reason = "time decides when a merge ends, not what it writes")]
-    pub(super) fn step(&mut self, overdue: impl FnOnce() -> u32) {
+    pub(super) fn step(&mut self, overdue: impl FnOnce() -> usize) {
         self.rows = (self.rows + 1) % ROWS_PER_PAUSE;
         if self.rows == 0
             && let Some(now) = Times::of_this_thread()
             && let Some(before) = self.before.replace(now)
         {
             let worked = now.worked.saturating_sub(before.worked);
-            std::thread::sleep(pause(worked, now.waited.saturating_sub(before.waited), overdue()));
+            std::thread::sleep(pause(
+                worked,
+                now.waited.saturating_sub(before.waited),
+                overdue().try_into().unwrap_or(u32::MAX),
+            ));
         }
     }
 }

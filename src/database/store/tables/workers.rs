@@ -1,6 +1,10 @@
 //! The background flush and compaction threads.
 
-use std::{io, mem::take, sync::Arc};
+use std::{
+    io,
+    mem::take,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use kotoba_runtime::thread;
 
@@ -9,8 +13,8 @@ use super::{
     signals::{Orders, Signals},
 };
 
-/// Concurrent compactions need disjoint levels, and the seven levels allow three.
-const USEFUL_THREADS_MAX: usize = 3;
+/// A store is idle while it gets less than this fraction of the write buffer. With more, another compaction would soon be needed.
+const QUIET_SHARE: usize = 16;
 
 /// The threads of a store. Dropping this stops them and waits for them.
 #[derive(Debug)]
@@ -24,7 +28,7 @@ impl Workers {
                 store.flush();
             }
         })?;
-        for _ in 0..store.options.compaction_threads.clamp(1, USEFUL_THREADS_MAX) {
+        for _ in 0..store.options.compaction_threads.max(1) {
             workers.begin("store-merge", |store| {
                 let begin = |orders: &mut Orders| {
                     orders.merging += u32::from(orders.merge);
@@ -34,10 +38,10 @@ impl Workers {
                 while store.signals.wait_for_order(begin) {
                     // Wake the threads that wait for the store to become idle.
                     store.signals.ordered.notify_all();
-                    store.merge(|tree| tree.compact(false));
+                    store.compact(false);
                     store.signals.order(|orders| orders.merging -= 1);
                     if store.is_quiet() {
-                        store.merge(|tree| tree.compact(true));
+                        store.compact(true);
                     }
                 }
             })?;
@@ -63,11 +67,28 @@ impl Workers {
     }
 }
 
+impl Store {
+    /// Waits until the store is idle. Returns false if a compaction is requested first.
+    fn is_quiet(&self) -> bool {
+        let threshold = usize::try_from(self.options.write_buffer_bytes).unwrap_or(usize::MAX) / QUIET_SHARE;
+        loop {
+            // A flush requests a compaction when it finishes, which ends this wait.
+            let before = self.read().bytes();
+            if !self.signals.stays_idle() {
+                return false;
+            }
+            if self.read().bytes() <= before + threshold {
+                return true;
+            }
+        }
+    }
+}
+
 impl Drop for Workers {
     fn drop(&mut self) {
         let signals = &self.0.signals;
         signals.order(|orders| orders.stop = true);
-        self.0.open_tree().tree.stop_merging();
+        self.0.is_closing.store(true, Relaxed);
         let orders = lock(&signals.orders);
         let _unused = signals.ordered.wait_while(orders, |orders| orders.working > 0);
     }

@@ -13,8 +13,6 @@ use kotoba_store::{
 use super::{Backup, SORT_LIMITS, failed, file_name, unsortable};
 use crate::state::graph_dir::TABLES;
 
-type Row = (Vec<u8>, Vec<u8>);
-
 impl Backup<'_> {
     /// Whether [`Backup::ingest`] covers a partition. Others need [`Backup::import`].
     pub(super) fn is_ingestible(&self, partition: PartitionId) -> bool {
@@ -27,29 +25,15 @@ impl Backup<'_> {
         if partitions.peek().is_none() {
             return Ok(());
         }
-        let (mut current, mut failure) = (None, None);
-        let rows = std::iter::from_fn(|| {
-            loop {
-                if let Some(rows) = &mut current {
-                    if let Some(row) = next_row(rows).transpose() {
-                        return Some(row);
-                    }
-                    current = None;
-                    (self.progress)();
-                }
-                match self.sorted_rows(partitions.next()?, data_dir) {
-                    Ok(rows) => current = Some(rows),
-                    Err(error) => {
-                        failure = Some(error);
-                        return Some(Err(StoreError::Damaged("a backup")));
-                    }
-                }
-            }
-        });
         let mut options = TablesOptions::default();
         options.bloom_bits_per_row = tuning.bloom_bits_per_key as f32;
-        let imported = TablesStore::import(&data_dir.join(TABLES), &options, rows);
-        failure.map_or_else(|| Ok(imported?), Err)
+        TablesStore::import(&data_dir.join(TABLES), &options, |add| {
+            partitions.try_for_each(|partition| {
+                add_rows(self.sorted_rows(partition, data_dir)?, &mut *add)?;
+                (self.progress)();
+                Ok(())
+            })
+        })
     }
 
     fn sorted_rows(&self, partition: PartitionId, spill_dir: &Path) -> Result<Sorted, ClusterError> {
@@ -64,15 +48,19 @@ impl Backup<'_> {
     }
 }
 
-/// The next key, with the last of its values.
-fn next_row(rows: &mut Sorted) -> Result<Option<Row>, StoreError> {
-    let Some((key, value)) = rows.peek() else { return Ok(None) };
-    let (key, mut value) = (key.to_vec(), value.to_vec());
-    loop {
+/// Adds each key with the last of its values.
+fn add_rows(
+    mut rows: Sorted,
+    mut add: impl FnMut(&[u8], &[u8]) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let (mut key, mut value) = (Vec::new(), Vec::new());
+    while let Some((next_key, next_value)) = rows.peek() {
+        next_key.clone_into(&mut key);
+        next_value.clone_into(&mut value);
         rows.advance().map_err(unsortable)?;
-        match rows.peek() {
-            Some((same, later)) if same == key => later.clone_into(&mut value),
-            Some(_) | None => return Ok(Some((key, value))),
+        if rows.peek().is_none_or(|(later, _)| later != key) {
+            add(&key, &value)?;
         }
     }
+    Ok(())
 }

@@ -218,7 +218,7 @@ impl<'a> Backup<'a> {
             replication_factor: replication_factor.unwrap_or(self.manifest.replication_factor),
             level: Genesis::level_for(level),
         })?;
-        Identity::mark(data_dir, level)?;
+        Identity::mark(data_dir, FeatureLevel::CURRENT)?;
         let store = open_store()?;
         let options =
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };

@@ -89,7 +89,8 @@ impl<V: Send + 'static> Driver<V> {
                 state.committed = commit;
                 state.hint.set_replay_end(commit);
                 if !mutant!(RestartStallsLogPurge) {
-                    self.applier.send(Job::Resume { group, applied: state.applied });
+                    let is_lost = self.suspended.contains_key(&group);
+                    self.applier.send(Job::Resume { group, applied: state.applied, is_lost });
                 }
             }
             self.dispatch(group);

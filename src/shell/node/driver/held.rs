@@ -75,7 +75,7 @@ impl Held {
             }
         }
         let directory = self.meta.directory();
-        let stored = if directory.version() > 0 { machine::stored_groups(&store.view()) } else { Vec::new() };
+        let stored = if directory.version() > 0 { store.groups() } else { Vec::new() };
         Ok(stored
             .into_iter()
             .filter(|group| directory.has_ended(*group))

@@ -159,7 +159,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
         Ok(Some(Usage::default()))
     }
     /// See [`GraphStore::scrub`](kotoba_store::graph_store::GraphStore::scrub).
-    fn scrub(&self, _request: u64) -> Result<bool, ClusterError> {
+    fn scrub(&self, _request: u64, _erased: &dyn Fn(GroupId) -> bool) -> Result<bool, ClusterError> {
         Ok(true)
     }
     /// The transactions whose locks may hide something from a reader.

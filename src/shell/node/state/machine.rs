@@ -60,23 +60,6 @@ pub(crate) fn found<S: GraphStore>(
     Ok((digest, Seal::of(store, group)?))
 }
 
-/// The groups that have rows, up to the first that cannot be read. Costs a seek for each.
-pub(crate) fn stored_groups(view: &dyn ReadView) -> Vec<GroupId> {
-    let first_from = |group: u32| {
-        let mut first = None;
-        let scanned = view.scan(
-            &KeyRange { start: group.to_be_bytes().into(), end: None },
-            Order::Ascending,
-            &mut |key, _| {
-                first = key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
-                ControlFlow::Break(())
-            },
-        );
-        scanned.ok().and(first)
-    };
-    std::iter::successors(first_from(0), |group| first_from(group.0.checked_add(1)?)).collect()
-}
-
 /// Creates the meta group's initial state.
 ///
 /// # Errors

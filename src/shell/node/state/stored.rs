@@ -240,8 +240,8 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         scan.step(&self.store.group_view(self.group(partition))).map_err(failed(partition))
     }
 
-    fn scrub(&self, request: u64) -> Result<bool, ClusterError> {
-        Ok(self.store.scrub(request)?)
+    fn scrub(&self, request: u64, erased: &dyn Fn(GroupId) -> bool) -> Result<bool, ClusterError> {
+        Ok(self.store.scrub(request, erased)?)
     }
 
     fn may_scan_long(&self, partition: PartitionId, op: Option<&ReadOp>) -> bool {

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_consensus::raft::ReadMode;
+use kotoba_consensus::raft::{GroupId, ReadMode};
 use kotoba_coordinator::{Databases, SearchIndexes, TransactionManager, history::History};
 use kotoba_node::{
     handle::{Command, ReadUntil, of_request},
@@ -15,7 +15,7 @@ use kotoba_node::{
     routing::Router,
     state::graph_dir,
 };
-use kotoba_placement::PartitionId;
+use kotoba_placement::{PartitionId, database::LayoutId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, tasks};
 use kotoba_txn::Timestamp;
@@ -85,7 +85,7 @@ impl Scrubber {
         loop {
             let (tables, log) = match turn.as_deref() {
                 Some(&request) => (
-                    reads.scrub(request)?,
+                    reads.scrub(request, &|group| !self.is_of_other_database(group))?,
                     handle.request(|reply| Command::ScrubLog { request, reply }).await.map_err(stopping)?,
                 ),
                 None => (true, true),
@@ -121,6 +121,13 @@ impl Scrubber {
         .await?;
         tracing::info!("removed erased data from all files in {:.1?}", began.elapsed());
         Ok(())
+    }
+
+    /// Whether an erasure leaves a group's tables alone. The meta group has rows about every database.
+    fn is_of_other_database(&self, group: GroupId) -> bool {
+        let directory = self.transactions.router.handle.shared.directory();
+        let owner = directory.owner(LayoutId::of(group));
+        group != GroupId::META && owner != self.transactions.database().id && !directory.has_ended(group)
     }
 
     /// Waits until the running copies of the database have ended or begun again, and its former layouts are deleted.

@@ -149,7 +149,7 @@ fn readers_see_whole_batches_while_rows_move_from_memory_to_tables_and_are_merge
         done.store(true, Relaxed);
     });
     store.persist().unwrap();
-    assert!(store.newest_runs() < 100, "merges keep up: {:?}", store.figures());
+    assert!(store.tables().runs_max() < 100, "merges keep up: {:?}", store.figures());
 }
 
 #[test]
@@ -169,89 +169,11 @@ fn the_disk_is_locked_while_it_is_open_and_given_back_when_groups_end() {
     assert!(before > 300_000);
     store.drop_group(GroupId(1)).unwrap();
     assert_eq!(all(&store), []);
-    // Further flushes trigger the compactions.
-    for id in 0..40_u8 {
-        put(&store, &[0, 0, 0, 2, id], b"another group's row");
-        store.persist().unwrap();
-    }
-    store.wait_for_merges();
+    store.persist().unwrap();
     assert!(store.disk_bytes() < before / 10, "{} of {before} bytes are left", store.disk_bytes());
     let file = directory.path().join("file");
     std::fs::write(&file, b"x").unwrap();
     assert!(TablesStore::open(&file, &small()).is_err());
-}
-
-/// Flips a bit in one block of the largest table, after the store's metadata rows.
-fn damage(directory: &Path) {
-    let tables = std::fs::read_dir(directory.join("1/tables")).unwrap().map(|entry| entry.unwrap().path());
-    let largest = tables.max_by_key(|path| path.metadata().unwrap().len()).expect("there is a table");
-    let mut bytes = std::fs::read(&largest).unwrap();
-    let middle = bytes.len() / 3;
-    bytes[middle] ^= 1;
-    std::fs::write(largest, bytes).unwrap();
-}
-
-#[test]
-fn a_damaged_table_costs_only_the_groups_whose_rows_were_in_the_damaged_block() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let store = open(directory.path());
-    let mut expected = Map::new();
-    for (group, id) in (1..=4_u8).flat_map(|group| (0..50_u8).map(move |id| (group, id))) {
-        let noise = (0..20_u8).flat_map(|n| *blake3::hash(&[n, group, id]).as_bytes()).collect::<Vec<u8>>();
-        let mut batch = Batch::new();
-        batch.put(vec![0, 0, 0, group, id], noise.clone());
-        store.commit(batch).unwrap();
-        expected.insert(vec![0, 0, 0, group, id], noise);
-    }
-    store.persist().unwrap();
-    store.wait_for_merges();
-    drop(store);
-    damage(directory.path());
-
-    let store = open(directory.path());
-    let of_group = |store: &TablesStore, group: u8| {
-        let mut found = Map::new();
-        let range = KeyRange::prefix(&[0, 0, 0, group]);
-        let view = store.group_view(GroupId(group.into()));
-        let scanned = view.scan(&range, Order::Ascending, &mut |key, value| {
-            found.insert(key.to_vec(), value.to_vec());
-            ControlFlow::Continue(())
-        });
-        scanned.map(|()| found)
-    };
-    let whole = |group: u8| expected.range(vec![0, 0, 0, group]..vec![0, 0, 0, group + 1]);
-    let is_whole = |store: &TablesStore, group: u8| {
-        of_group(store, group).is_ok_and(|found| found.iter().eq(whole(group)))
-    };
-    let lost: Vec<u8> = (1..=4).filter(|&group| of_group(&store, group).is_err()).collect();
-    assert!(
-        matches!(lost.len(), 1 | 2),
-        "a block has rows of one group here, or of two neighbours: {lost:?}"
-    );
-    let sound = 4 - lost.len();
-    // Rows are written while the tables are.
-    put(&store, &[0, 0, 0, 9, 1], b"new");
-    store.begin_persist(false).unwrap();
-    store.wait_for_merges();
-    let found: Vec<bool> = (1..=4).map(|group| is_whole(&store, group)).collect();
-    assert_eq!(found.iter().filter(|whole| **whole).count(), sound, "{found:?}");
-    assert_eq!(store.get(&[0, 0, 0, 9, 1]).unwrap().as_deref(), Some(&b"new"[..]));
-
-    // A lost group can be neither read nor written until it is recreated.
-    let key = [0, 0, 0, lost[0], 99];
-    let mut batch = Batch::new();
-    batch.put(key.to_vec(), &b"x"[..]);
-    assert!(matches!(store.commit(batch.clone()), Err(StoreError::Damaged(_))));
-    assert!(matches!(store.get(&key), Err(StoreError::Damaged(_))));
-    store.drop_group(GroupId(lost[0].into())).unwrap();
-    assert_eq!(of_group(&store, lost[0]), Ok(Map::new()));
-    store.commit(batch).unwrap();
-    store.persist().unwrap();
-    drop(store);
-    let store = open(directory.path());
-    assert_eq!(of_group(&store, lost[0]), Ok(Map::from([(key.to_vec(), b"x".to_vec())])));
-    assert_eq!((1..=4).filter(|&group| is_whole(&store, group)).count(), sound);
-    assert!(!directory.path().join("1").exists(), "the damaged tables are gone");
 }
 
 /// Every group writes a little all the time: the worst case for a store that keeps them apart.
@@ -285,7 +207,7 @@ fn a_group_that_begins_during_a_merge_keeps_its_rows() {
     std::thread::scope(|threads| {
         threads.spawn(|| {
             while !done.load(std::sync::atomic::Ordering::Relaxed) {
-                store.merge_now();
+                store.tables().merge_now();
             }
         });
         let lost = (0..150_u8).find(|round| {
@@ -297,7 +219,7 @@ fn a_group_that_begins_during_a_merge_keeps_its_rows() {
             }
             // From then on they are read from the disk, where another merge may be under way.
             store.persist().unwrap();
-            store.merge_now();
+            store.tables().merge_now();
             (1..=4).any(|group| store.get(&[0, 0, 0, group, 1]).unwrap().as_deref() != Some(&[*round][..]))
         });
         done.store(true, std::sync::atomic::Ordering::Relaxed);

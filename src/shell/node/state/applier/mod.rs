@@ -36,8 +36,9 @@ use crate::{
 pub(crate) enum Job<V> {
     /// Apply committed entries, and report when all of them are applied.
     Apply(Vec<GroupEntries>),
-    /// Record a group's applied index from before the restart, so that its log is purged without a new entry.
-    Resume { group: GroupId, applied: Index },
+    /// Record a group's applied index from before the restart, so that its log is purged without a new entry. `is_lost`: the
+    /// driver knows that its state must be replaced.
+    Resume { group: GroupId, applied: Index, is_lost: bool },
     /// Make the initial states of a new database's groups durable.
     Found(Vec<(GroupId, Position)>),
     /// Replace a group's state with a received snapshot.
@@ -204,13 +205,17 @@ impl<S: GraphStore> Applier<S> {
                 }
                 self.report(ApplyEvent::Applied(done));
             }
-            Job::Resume { group, applied } => self.applied.insert(group, applied),
+            Job::Resume { group, applied, is_lost } => {
+                self.applied.insert(group, applied);
+                self.failed.extend(is_lost.then_some(group));
+            }
             Job::Found(groups) => self.found(&groups).await,
             Job::Install { group, position, file } => self.install(group, position, &file).await,
             Job::View { group, to } => (to.0)(self.store.group_view(group)),
             Job::Forget { group } => self.forget(group).await,
             Job::Persist { all } => {
                 self.views.expire();
+                self.report_damage();
                 self.begin_persist(all);
             }
             Job::Stop => {
@@ -399,6 +404,15 @@ impl<S: GraphStore> Applier<S> {
         match removed {
             Ok(()) => self.report(ApplyEvent::Forgotten(group)),
             Err(error) => self.fail(group, Vec::new(), &error.into()),
+        }
+    }
+
+    /// Starts the repair of groups in which a reader or a compaction has found damage. An idle one would otherwise stay damaged.
+    fn report_damage(&mut self) {
+        for group in self.store.damaged_groups() {
+            if self.applied.contains_key(&group) && !self.failed.contains(&group) {
+                self.fail(group, Vec::new(), &StoreError::Damaged("in a table").into());
+            }
         }
     }
 

@@ -1,6 +1,6 @@
-//! Opens a node's graph store, and migrates one from release 0.1.
+//! Opens a node's graph store, and migrates one from an earlier release.
 //!
-//! That release kept the graph in `graph/`. At the first start its rows are copied to `tables/` and `graph/` is deleted. The rows are then
+//! Release 0.1 kept the graph in `graph/`. At the first start its rows are copied to `tables/` and `graph/` is deleted. The rows are then
 //! converted to the current key order, group by group. After a crash, the next start resumes the migration.
 
 use std::{
@@ -38,10 +38,13 @@ pub(crate) fn open(data_dir: &Path, tuning: &StoreTuning) -> Result<TablesStore,
     options.bloom_bits_per_row = tuning.bloom_bits_per_key as f32;
     options.compaction_threads = tuning.compaction_threads;
 
+    // An older program would find no graph in the new tables, and take it for an empty one.
+    let mark = || {
+        let marked = Identity::mark(data_dir, FeatureLevel::CURRENT);
+        marked.map_err(|error| StoreError::Io { action: "open", cause: error.to_string() })
+    };
     if !TablesStore::exists(&tables)? {
-        // An older program would find no graph here, and take it for an empty one.
-        let marked = Identity::mark(data_dir, FeatureLevel::CONTENTS);
-        marked.map_err(|error| StoreError::Io { action: "open", cause: error.to_string() })?;
+        mark()?;
         if fs::exists(&old).map_err(failed("open"))? {
             match convert(&old, &tables, &options) {
                 Err(StoreError::Damaged(_)) => set_aside(&old)?,
@@ -49,8 +52,9 @@ pub(crate) fn open(data_dir: &Path, tuning: &StoreTuning) -> Result<TablesStore,
             }
         }
     }
-    let store = match TablesStore::open(&tables, &options) {
+    let store = match TablesStore::open_converting(&tables, &options, mark) {
         Err(StoreError::Damaged(_)) => {
+            mark()?;
             set_aside(&tables)?;
             TablesStore::open(&tables, &options)?
         }
@@ -101,7 +105,7 @@ fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), Sto
     let (about, rows) = kotoba_store::migrate::read_fjall(old)?;
     tracing::info!("converting the graph store to this version's format: about {about} rows");
     let (mut done, mut last_logged) = (0_usize, began);
-    let rows = rows.inspect(|_| {
+    let mut rows = rows.inspect(|_| {
         done += 1;
         if done.is_multiple_of(1024) && last_logged.elapsed() >= PROGRESS_INTERVAL {
             last_logged = Instant::now();
@@ -109,7 +113,9 @@ fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), Sto
             tracing::info!("converting the graph store: {percent} % of about {about} rows");
         }
     });
-    TablesStore::import(tables, options, rows)?;
+    TablesStore::import(tables, options, |add| {
+        rows.try_for_each(|row| row.and_then(|(key, value)| add(&key, &value)))
+    })?;
     tracing::info!("converted the graph store: {done} rows in {:.1?}", began.elapsed());
     Ok(())
 }
