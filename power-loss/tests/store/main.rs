@@ -306,28 +306,31 @@ fn add_noise(store: &TablesStore, group: u8, number: u8, bytes: usize) {
     store.commit(batch).expect("memory has room");
 }
 
-/// Flushes wait once a family has too many runs.
+/// Small merges go on while a large one has no room. Only when none succeeds do flushes wait, once a family has too many runs.
 fn the_disk_is_full_when_only_a_merge_could_help_and_has_no_room() {
     let directory = tempfile::tempdir().expect("there is room");
     let work = || {
         let store = open_default(directory.path()).expect("the directory is usable");
         disk::resize(3_000_000);
-        for table in 0..125 {
-            add_noise(&store, 1, table, if table < 4 { 450_000 } else { 1 });
+        for table in 0..140 {
+            add_noise(&store, 1, table, if table < 8 { 225_000 } else { 1 });
             eventually("a table that has room is written", || store.persist().is_ok());
         }
+        assert!(disk::refused() > 0, "the large merge has found no room");
+        disk::refuse(|_| thread::current().name() == Some("store-merge"));
         let is_stuck = |table: &u8| {
-            add_noise(&store, 1, *table, 1);
+            add_noise(&store, 2, *table, 1);
             store.persist().is_err()
                 && (0..3).all(|_| {
                     thread::park_timeout(Duration::from_millis(300));
                     matches!(store.persist(), Err(StoreError::Full { .. }))
                 })
         };
-        let last = (125..140).find(is_stuck).expect("it says so, and keeps nobody waiting");
+        let last = (0..140).find(is_stuck).expect("it says so, and keeps nobody waiting");
+        disk::refuse(|_| false);
         disk::resize(u64::MAX);
         eventually("it goes on when there is room", || store.persist().is_ok());
-        assert_eq!(rows(&store).map(|rows| rows.len()), Ok(usize::from(last) + 1));
+        assert_eq!(rows(&store).map(|rows| rows.len()), Ok(140 + usize::from(last) + 1));
     };
     disk::watch(directory.path(), 1, u32::MAX, |_| {}, work);
 }
