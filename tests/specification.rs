@@ -209,7 +209,7 @@ fn cluster_configuration() {
         partition_count: 64,   // Number of data partitions
     };
     // end
-    assert_eq!(config, ClusterConfig::default());
+    assert_eq!(config, ClusterConfig { partition_count: 64, ..ClusterConfig::default() });
 }
 
 /// "Membership Configuration".

@@ -234,6 +234,8 @@ situations! {
     AbortedNeedlessly = "needless-aborts",
     /// A database switched to a new layout.
     Repartitioned = "databases-repartitioned",
+    /// An automatic repartitioning began.
+    Split = "databases-split",
     /// The copy of a branch was completed.
     Branched = "databases-branched",
     /// A database took the place of another.
@@ -273,6 +275,7 @@ impl Situation {
             | Self::MemoryRefused => None,
             // Only `databases` has them.
             Self::Repartitioned
+            | Self::Split
             | Self::Branched
             | Self::Replaced
             | Self::DatabasePurged

@@ -1,4 +1,4 @@
-"""Under transfers through a routing driver, a cluster grows from three nodes to six and loses its founders. Uses twelve ports."""
+"""Under transfers through a routing driver, a default cluster grows from three nodes to nine and loses its founders. Uses 18 ports."""
 
 import collections
 import json
@@ -14,17 +14,19 @@ from nodes import Nodes, arguments, until
 ACCOUNTS = 200
 TRANSFER = """MATCH (a:Account {i: $a}), (b:Account {i: $b}) MERGE (t:Transfer {id: $id})
     ON CREATE SET a.balance = a.balance - 1, b.balance = b.balance + 1"""
+# Enough for the size from which a database is repartitioned.
+FILL, FILLS = "UNWIND range(1, 1000) AS i CREATE (:Text {text: $texts[i - 1]})-[:OF]->(:Other)", 70
 TOTAL = "MATCH (a:Account) RETURN count(a), sum(a.balance)"
 
 
 class Cluster(Nodes):
     def __init__(self, options, founders):
         super().__init__(options)
-        self.addresses = [f"127.0.0.1:{self.port + node}" for node in range(6)]
+        self.addresses = [f"127.0.0.1:{self.port + node}" for node in range(9)]
         self.founders, self.processes = self.addresses[:founders], {}
 
     def launch(self, node, program, *flags):
-        line = [program, f"--node-id=n{node}", f"--address={self.addresses[node]}", f"--bolt-address=127.0.0.1:{self.port + 6 + node}"]
+        line = [program, f"--node-id=n{node}", f"--address={self.addresses[node]}", f"--bolt-address=127.0.0.1:{self.port + 9 + node}"]
         line += [f"--data-dir={self.directory}/n{node}", "--peers=" + ",".join(self.founders), *flags]
         self.processes[node] = self.spawn(line, f"n{node}", stdout=subprocess.DEVNULL)
 
@@ -44,13 +46,13 @@ class Cluster(Nodes):
             leaders = [sum(replica["role"] == "leader" for replica in node["partitions"]) for node in nodes]
             replicas = [len(node["partitions"]) for node in nodes]
             is_even = all(max(shares, default=1) * len(nodes) <= 1.15 * sum(shares) for shares in (leaders, replicas))
-            return is_even and (sum(leaders), sum(replicas)) == (64, 3 * 64) and f"leaders {leaders}, replicas {replicas}"
+            return is_even and (sum(leaders), sum(replicas)) == (27, 3 * 27) and f"leaders {leaders}, replicas {replicas}"
 
-        print(until("the shares are even", even_shares), flush=True)
+        print(until("the shares are even", even_shares, 900), flush=True)
 
 
 def grow(cluster, options):
-    for node in range(3, 6):
+    for node in range(3, 9):
         cluster.launch(node, options.program)
     cluster.until_up()
     cluster.until_even()
@@ -79,8 +81,10 @@ def main():
         for node in range(founders):
             cluster.launch(node, options.program)
         cluster.until_up()
-        driver = cluster.enter_context(GraphDatabase.driver(f"neo4j://127.0.0.1:{cluster.port + 6}", telemetry_disabled=True))
+        driver = cluster.enter_context(GraphDatabase.driver(f"neo4j://127.0.0.1:{cluster.port + 9}", telemetry_disabled=True))
         driver.execute_query("UNWIND range(0, $count - 1) AS i CREATE (:Account {i: i, balance: 0})", count=ACCOUNTS)
+        for _ in range(FILLS):
+            driver.execute_query(FILL, texts=[random.randbytes(2048).hex() for _ in range(1000)])
         stop = threading.Event()
         clients = [pool.submit(work, driver, client, stop) for client in range(4)]
         try:

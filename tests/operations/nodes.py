@@ -17,8 +17,8 @@ def arguments(description):
     return parser
 
 
-def until(what, check):
-    deadline = time.monotonic() + 120
+def until(what, check, seconds=120):
+    deadline = time.monotonic() + seconds
     while not (found := check()):
         assert time.monotonic() < deadline, f"waited in vain until {what}"
         time.sleep(0.1)

@@ -1,7 +1,11 @@
 //! A stopped node's log or store is corrupted. Entries that lost only their payloads are repaired from other members. Replicas that lost
 //! more are faulted and report why, and are replaced once the others have a quorum without them. All of that is automatic.
 
-use std::{fs, path::Path, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use kotoba_db_cluster::{
     client::{Receipt, v1},
@@ -25,6 +29,33 @@ const AT_ONCE: Duration = Duration::from_secs(2);
 const KEEPING: &str = "[store]\npersist_interval = \"1h\"\n";
 /// The status suffix while a faulted replica cannot be replaced.
 const WAITS: &str = "; not replaced yet: ";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_replica_repairs_a_bad_sector_without_a_copy() {
+    let mut cluster = start_keeping(3, 1).await;
+    let imported = cluster.import_graph().await;
+    for node in 0..3 {
+        cluster.until_caught_up(node).await;
+    }
+    for node in 0..3 {
+        assert_eq!(cluster.terminate(node).await, 0);
+        let tables = cluster.nodes[node].data_dir.join("tables");
+        for path in [largest_file(&tables), tables.join("manifest")] {
+            let mut bytes = fs::read(&path).expect("a file of ours");
+            bytes[..4096].fill(0);
+            fs::write(path, bytes).expect("a file of ours");
+        }
+    }
+    (0..3).for_each(|node| cluster.launch(node));
+    cluster.until_serving().await;
+    cluster.command(&["verify"]).await.success();
+    assert!(imported.is_subset(&cluster.export().await));
+    for node in 0..3 {
+        assert!(cluster.log_of(node).contains("repaired from its parity"));
+        assert_eq!(replaced(&cluster, node), 0);
+    }
+    cluster.finish();
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_partition_heals_with_damaged_tables_on_two_of_three_nodes() {
@@ -380,13 +411,17 @@ pub(crate) fn flip_a_byte_of(text: &str, wal: &Path) {
     assert!(flipped > 0, "the entry is in the log");
 }
 
-/// Flips bits all over these eighths of a directory's largest file.
-fn flip_bytes_of_the_largest(directory: &Path, eighths: std::ops::Range<usize>) {
+fn largest_file(directory: &Path) -> PathBuf {
     let files =
         fs::read_dir(directory).expect("a directory of ours").map(|file| file.expect("a file").path());
-    let largest =
-        files.max_by_key(|path| fs::metadata(path).expect("a file").len()).expect("there is a file");
+    files.max_by_key(|path| fs::metadata(path).expect("a file").len()).expect("there is a file")
+}
+
+/// Flips bits all over these eighths of a directory's largest file. It also cuts off the file's last byte, so its parity is of no use.
+fn flip_bytes_of_the_largest(directory: &Path, eighths: std::ops::Range<usize>) {
+    let largest = largest_file(directory);
     let mut bytes = fs::read(&largest).expect("a file of ours");
+    bytes.pop();
     (bytes.len() / 8 * eighths.start..bytes.len() / 8 * eighths.end)
         .step_by(500)
         .for_each(|at| bytes[at] ^= 1);

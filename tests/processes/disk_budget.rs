@@ -1,5 +1,5 @@
-//! The log stays within its disk budget however far a follower lags. One that was down gets a snapshot when it returns, and writes are
-//! throttled meanwhile.
+//! A lagging follower catches up from the log while that is smaller than the partition. Beyond that the log stays bounded: the follower
+//! gets a snapshot when it returns, and writes are throttled meanwhile.
 
 use std::{fs, time::Duration};
 
@@ -13,16 +13,16 @@ use crate::{
 };
 
 const MIB: u64 = 1 << 20;
-/// Followers that lag may keep far more of the log than fits into its budget.
-const SETTINGS: &str = "[raft]\nkeep_bytes = 1073741824\n[log]\nsegment_bytes = 4194304\ndisk_budget_bytes = 16777216\n[store]\npersist_interval = \"1s\"\n";
+const SETTINGS: &str =
+    "[log]\nsegment_bytes = 4194304\ndisk_budget_bytes = 16777216\n[store]\npersist_interval = \"1s\"\n";
 /// The same, and a snapshot takes longer than the writers need to fill the log.
 const SLOWLY: &str = "[network]\nsnapshot_bytes_per_second = 1048576\n";
 /// The state is 48 MiB.
 const TEXTS: u64 = 96;
-/// The bytes written while one of three nodes is down, and the log's bound. The log keeps growing while the store is flushed.
-const GONE: (u64, u64) = (96 * MIB, 64 * MIB);
-/// The same during a snapshot transfer: the bound is four budgets and the overshoot.
-const SENT_THE_STATE: (u64, u64) = (160 * MIB, 112 * MIB);
+/// The bytes written while one of three nodes is down, and the log's bound: the state and the overshoot. The log keeps growing while the store is flushed.
+const GONE: (u64, u64) = (128 * MIB, 96 * MIB);
+/// The same during a snapshot transfer: the bound is three budgets higher.
+const SENT_THE_STATE: (u64, u64) = (192 * MIB, 144 * MIB);
 /// Rounds of ever slower writes within which a log must shrink: the store may be slower than the writers, and old segments are deleted only
 /// when a new one begins.
 const ROUNDS_BEYOND: u64 = 6;
@@ -66,7 +66,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: .ci/full slow-tests"]
-async fn followers_keep_no_log_beyond_its_budget() {
+async fn followers_keep_no_log_beyond_the_size_of_the_state() {
     let mut cluster = Cluster::prepare(3, 1);
     let slowly = format!("{SETTINGS}{SLOWLY}");
     (0..3).for_each(|node| cluster.launch_with_settings(node, &slowly));
@@ -93,5 +93,28 @@ async fn followers_keep_no_log_beyond_its_budget() {
     let (_, metrics) = scrape(&cluster.nodes[2].address);
     assert_eq!(series(&metrics)["kotoba_snapshot_installed_total"], 1.0);
     cluster.command(&["verify"]).await.success();
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_lacks_less_than_the_state_gets_no_snapshot() {
+    let mut cluster = Cluster::prepare(3, 1);
+    // The store flushes often, so the log could be purged.
+    let settings = "[log]\nsegment_bytes = 4194304\ndisk_budget_bytes = 8388608\n[store]\npersist_interval = \"100ms\"\n";
+    (0..3).for_each(|node| cluster.launch_with_settings(node, settings));
+    cluster.until_serving().await;
+    let client = cluster.client(Duration::from_secs(30)).await;
+    let away = (cluster.leader_of(crate::harness::Group::Partition(0)).await + 1) % 3;
+    for nth in 0..80 {
+        if nth == 50 {
+            cluster.until_caught_up(away).await;
+            assert_eq!(cluster.terminate(away).await, 0);
+        }
+        client.execute(texts::create(nth), None).await.expect("two of three nodes live");
+    }
+    cluster.launch_with_settings(away, settings);
+    cluster.until_caught_up(away).await;
+    let (_, metrics) = scrape(&cluster.nodes[away].address);
+    assert_eq!(series(&metrics)["kotoba_snapshot_installed_total"], 0.0);
     cluster.finish();
 }

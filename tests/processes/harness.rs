@@ -184,8 +184,8 @@ impl Cluster {
             format!("--node-id={}", own.id),
             format!("--address={}", own.address),
             format!("--data-dir={}", own.data_dir.display()),
-            format!("--partitions={}", self.partitions),
         ];
+        line.extend((self.partitions != AUTOMATIC).then(|| format!("--partitions={}", self.partitions)));
         if !others.is_empty() {
             line.push(format!("--peers={}", others.join(",")));
         }
@@ -536,3 +536,6 @@ impl Draws {
 pub(crate) fn touch(path: &Path) {
     File::create(path).expect("a path of ours");
 }
+
+/// In place of a partition count: the nodes state none.
+pub(crate) const AUTOMATIC: u32 = 0;

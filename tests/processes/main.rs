@@ -11,6 +11,7 @@ mod altered_state;
 mod applications;
 mod archive;
 mod archive_s3;
+mod automatic_partitions;
 mod backup;
 mod bad_luck;
 mod bolt;

@@ -25,8 +25,11 @@ pub(super) fn store(choices: &mut Choices<'_>, scratch: &Path) -> Option<()> {
     if path.ends_with(FILE) {
         edit_frame(&mut bytes, choices);
     } else {
-        bytes = edited(bytes[..bytes.len() - 8].to_vec(), choices);
+        let copy = &bytes[..bytes.len() / 2 - 8];
+        let padding = copy.iter().rev().take_while(|byte| **byte == 0).count();
+        bytes = edited(copy[..=copy.len() - padding].to_vec(), choices);
         bytes.extend(xxh3_64(&bytes).to_le_bytes());
+        bytes = bytes.repeat(2);
     }
     fs::write(path, bytes).expect("the file is writable");
 
@@ -48,14 +51,13 @@ fn edit_frame(file: &mut [u8], choices: &mut Choices<'_>) {
     let checksum = |file: &[u8], start: usize, end: usize| {
         (xxh3_64(&file[start..end]) ^ TABLE.rotate_left(32) ^ start as u64).to_le_bytes()
     };
-    let (mut frames, mut start) = (Vec::new(), 0);
-    while let Some(end) =
-        (start..=file.len() - 8).find(|&end| file[end..].starts_with(&checksum(file, start, end)))
-    {
-        frames.push((start, end));
-        start = end + 8;
-    }
-    assert_eq!(frames.len(), 4, "the table has two data blocks, an index and a filter");
+    let mut next = 0;
+    let frames = [(); 4].map(|()| {
+        let start = next;
+        let end = (start..=file.len() - 8).find(|&end| file[end..].starts_with(&checksum(file, start, end)));
+        next = end.expect("the table has two data blocks, an index and a filter") + 8;
+        (start, next - 8)
+    });
     let (start, end) = frames[choices.place(frames.len())];
     let bytes = edited(file[start..end].to_vec(), choices);
     file[start..end].iter_mut().zip(bytes).for_each(|(old, new)| *old = new);

@@ -260,12 +260,14 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// A merge needs room for a second copy of what it merges. Where there is none, there may be enough for new rows.
 fn what_finds_no_room_takes_none() {
-    const TABLE_BYTES: u64 = 20_000;
+    /// Large enough that a file's parity adds less than a tenth.
+    const TABLE_BYTES: u64 = 400_000;
     let directory = tempfile::tempdir().expect("there is room");
     let (mut random, mut expected) = (StdRng::seed_from_u64(1), Rows::new());
     let mut add = |store: &TablesStore, tables: u64| {
         let key = [&[0, 0, 0, 1][..], &expected.len().to_be_bytes()].concat();
-        let row: Vec<u8> = (0..tables * TABLE_BYTES).map(|_| random.random()).collect();
+        let mut row = vec![0; (tables * TABLE_BYTES) as usize];
+        random.fill(&mut row[..]);
         let mut batch = Batch::new();
         batch.insert(key.clone(), row.clone());
         store.commit(batch).expect("memory has room");

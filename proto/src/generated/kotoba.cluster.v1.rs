@@ -1287,6 +1287,10 @@ pub struct Hello {
     /// The feature level at which its cluster was founded. 0: the first.
     #[prost(uint32, tag = "19")]
     pub founding_level: u32,
+    /// Before bootstrap: no partition count was stated, and `partition_count` applies only if another founder has one or predates this.
+    /// Afterwards: its cluster was founded with an automatic count.
+    #[prost(bool, tag = "20")]
+    pub has_automatic_partitions: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GenesisMember {

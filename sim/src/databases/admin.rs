@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kotoba_db_cluster::placement::database::{DatabaseCommand, DatabaseId, DatabaseOptions};
+use kotoba_db_cluster::placement::database::{DatabaseCommand, DatabaseId, DatabaseOptions, PartitionCount};
 use kotoba_error::ClusterError;
 use kotoba_jobs::{
     Jobs, Layout, Node as _, Origin, Successor,
@@ -14,6 +14,7 @@ use super::{
     client::{Client, KEYS, NAMES, node_cid, transact},
     executor::with,
     layout::SimLayout,
+    network::REQUEST_TIMEOUT,
     node::Host,
     reference::{Effect, Key},
     settle,
@@ -28,8 +29,11 @@ const INVALID_NAMES: [&str; 4] = ["a/b/c", "a\\b", "ab", "a b"];
 /// Creates the first database, and fills it and the default one.
 pub(super) async fn prepare() {
     let (mut client, jobs) = (Client::new(CLIENTS + 2), Jobs::on(&Host(0)));
-    _ = jobs.create(NAMES[0], 1 + client.below(3) as u32, None, DatabaseOptions::default()).await;
+    _ = jobs.create(NAMES[0], partition_count(&client), None, DatabaseOptions::default()).await;
     _ = jobs.finish(DatabaseId(1)).await;
+    if has_splits() {
+        _ = jobs.propose(DatabaseCommand::SetAutomatic(DatabaseId::DEFAULT, true)).await;
+    }
     for name in [NAMES[0], NAMES[2]] {
         let Some(layout) = client.open(Host(0), name).await else { continue };
         for key in 0..KEYS as Key {
@@ -53,7 +57,7 @@ pub(super) async fn work(id: u32) {
 }
 
 async fn operate(admin: &Client, host: Host) -> Result<(), ClusterError> {
-    let (jobs, name, partitions) = (Jobs::on(&host), admin.name().to_lowercase(), 1 + admin.below(3) as u32);
+    let (jobs, name, partitions) = (Jobs::on(&host), admin.name().to_lowercase(), partition_count(admin));
     let (kind, options) = (admin.below(16), DatabaseOptions::default());
     with(|world| world.log(Kind::Client, host.0, format_args!("admin operation {kind} on {name}")));
     let Some(layout) = admin.open(host, &name).await else {
@@ -80,7 +84,8 @@ async fn operate(admin: &Client, host: Host) -> Result<(), ClusterError> {
             let is_refused = jobs.create(name, partitions, None, options).await?.is_err();
             with(|world| world.require(verdict!(is_refused, Invariant, "a database is named {name}")));
         }
-        1..6 => _ = jobs.repartition(&layout, partitions).await?,
+        1..4 if has_splits() => _ = jobs.propose(DatabaseCommand::SetAutomatic(id, kind == 1)).await?,
+        1..6 => _ = jobs.repartition(&layout, partitions.count).await?,
         6..9 => erase(admin, &layout).await?,
         9..13 => {
             let (origin, discards_later_writes) = (origin(admin, host).await?, admin.below(6) == 5);
@@ -97,6 +102,14 @@ async fn operate(admin: &Client, host: Host) -> Result<(), ClusterError> {
         }
     }
     Ok(())
+}
+
+fn has_splits() -> bool {
+    with(|world| world.profile.split_window.is_some())
+}
+
+fn partition_count(admin: &Client) -> PartitionCount {
+    PartitionCount { count: 1 + admin.below(3) as u32, is_automatic: has_splits() && admin.below(4) > 0 }
 }
 
 /// Mostly a branch of some database, as it is now.
@@ -148,6 +161,10 @@ async fn erase(admin: &Client, layout: &SimLayout) -> Result<(), ClusterError> {
 /// Without faults, a repartitioning must succeed.
 pub(super) async fn repartition_in_quiet() {
     let (admin, directory) = (Client::new(CLIENTS + 2), || with(|world| world.cluster.directory()));
+    // An automatic repartitioning would make the database busy.
+    with(|world| world.profile.split_window = None);
+    super::executor::sleep(REQUEST_TIMEOUT).await;
+    settle().await;
     let before = directory();
     let (id, database) =
         before.all().filter(|(_, it)| it.is_open()).last().expect("the default database is open");

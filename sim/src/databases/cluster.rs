@@ -8,7 +8,7 @@ use kotoba_db_cluster::{
     graph::{history::Retention, level_entry, seal::Seal},
     placement::{
         GenesisMember, Incarnation, LevelCommand, MetaGroup, MetaState, NodeId, PartitionId, Register,
-        database::{ControlState, DatabaseId, Directory, DirectoryChange, LayoutId},
+        database::{ControlState, DatabaseCommand, DatabaseId, Directory, DirectoryChange, LayoutId},
     },
     raft::{GroupId, Index, Term},
     txn::Timestamp,
@@ -85,6 +85,9 @@ pub(super) fn seal_of(replica: &Replica) -> Seal {
     intact(Seal::of(&replica.store, replica.group))
 }
 
+/// Fewer than the nodes, so that a database gains from more partitions.
+const REPLICATION_FACTOR: u32 = 2;
+
 impl Cluster {
     pub(super) fn new() -> Self {
         let member = |number: u8| GenesisMember {
@@ -93,7 +96,8 @@ impl Cluster {
             incarnation: Incarnation([number; _]),
         };
         let members = Vec::from_iter((1..=NODES as u8).map(member));
-        let state = MetaState::genesis(&members, GENESIS_PARTITIONS, 3).expect("the members are distinct");
+        let state = MetaState::genesis(&members, GENESIS_PARTITIONS, REPLICATION_FACTOR)
+            .expect("the members are distinct");
         let meta = MetaGroup::new(state, FeatureLevel::CURRENT);
         let mut cluster =
             Self { meta, directories: Vec::new(), controls: BTreeMap::new(), partitions: BTreeMap::new() };
@@ -154,7 +158,23 @@ impl World {
             self.trace.event(self.time, 0, change);
             self.log(Kind::Commit, 0, format_args!("{:.200}", format!("{:?}", change.command)));
             self.cluster.follow_directory(self.time);
+            if let DatabaseCommand::Split(id, _) = change.command
+                && after.has(change) == Some(true)
+            {
+                self.situations.count(crate::situations::Situation::Split);
+                let is_stated = !self.reference.of(id).is_automatic;
+                let copies = after.all().filter(|(_, database)| database.copy.is_some()).count();
+                self.require(verdict!(
+                    !is_stated,
+                    Invariant,
+                    "database {id} is split despite its stated partition count"
+                ));
+                self.require(verdict!(copies == 1, Invariant, "database {id} is split during another copy"));
+            }
             let verdict = self.check_transition(&before, &after);
+            if after.has(change) == Some(true) {
+                self.reference.on_command(&change.command, before.next_id());
+            }
             self.require(verdict);
         }
         after.has(change) == Some(true)

@@ -314,6 +314,18 @@ impl Layout for SimLayout {
         self.host.leads()
     }
 
+    fn throttle(&self, _: PartitionId, _: Option<u64>) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn applied_index(&self, partition: PartitionId) -> Option<u64> {
+        self.local(partition, |leader| leader.machine.applied().index.0).ok()
+    }
+
+    fn stored_bytes(&self, _: PartitionId) -> u64 {
+        0
+    }
+
     fn oldest_pin(&self, partition: PartitionId) -> Result<Option<LayoutId>, ClusterError> {
         self.local(partition, |leader| intact(copy::oldest_pin(&leader.store, leader.group)))
     }

@@ -44,13 +44,14 @@ use crate::{
     trace::{Kind, Trace},
 };
 
-pub(crate) const EXPECTED: [Situation; 12] = [
+pub(crate) const EXPECTED: [Situation; 13] = [
     Situation::Crashed,
     Situation::Paused,
     Situation::WriteAnswered,
     Situation::ReadAnswered,
     Situation::TransactionCommitted,
     Situation::Repartitioned,
+    Situation::Split,
     Situation::Branched,
     Situation::Replaced,
     Situation::DatabasePurged,
@@ -78,6 +79,8 @@ struct Profile {
     archive_keep: u64,
     /// Per thousand rounds of an archiver.
     lost_objects: u32,
+    /// The measuring window of automatic repartitioning. `None`: all partition counts are stated.
+    split_window: Option<u64>,
 }
 
 struct World {
@@ -129,6 +132,7 @@ pub(crate) fn run(source: impl Source + 'static, trace: Trace) -> Reading {
         has_archive: choices.chance(topic, 9, 400),
         archive_keep: choices.one_of(topic, 10, &[3_600_000, 5_000]),
         lost_objects: choices.one_of(topic, 11, &[0, 0, 40]),
+        split_window: choices.one_of(topic, 12, &[None, Some(500), Some(3_000)]),
     };
     let world = World {
         time: 0,

@@ -6,11 +6,15 @@ use kotoba_db_cluster::{
     FeatureLevel,
     placement::{
         MetaState, Plan, TimeAnchors,
+        capacity::{Capacities, Capacity},
         database::{DatabaseId, DatabaseRefusal, Directory, DirectoryChange, LayoutId, NewLayout, Now},
     },
 };
 use kotoba_error::ClusterError;
-use kotoba_jobs::{CopyPhase, DirectoryEdit, Jobs, Layout, Node, Origin, Pending, Schedule, Settings};
+use kotoba_jobs::{
+    CopyPhase, DirectoryEdit, Jobs, Layout, Node, Origin, Pending, Schedule, Settings, SplitPolicy, Splitter,
+    SteadyNodes,
+};
 use kotoba_query::BoxFuture;
 
 use super::{
@@ -44,6 +48,11 @@ pub(super) async fn supervise(host: Host) {
     spawn(async move {
         loop {
             host.run(maintain(host)).await;
+        }
+    });
+    spawn(async move {
+        loop {
+            host.run(split(host)).await;
         }
     });
     spawn(archive::run(host));
@@ -88,6 +97,14 @@ async fn maintain(host: Host) {
                 _ = remove_expired(host, &layout, purged.entry(database.layout).or_default()).await;
             }
         }
+    }
+}
+
+async fn split(host: Host) {
+    let mut splitter = Splitter::default();
+    loop {
+        sleep(400).await;
+        splitter.tick(&host).await;
     }
 }
 
@@ -144,6 +161,12 @@ impl Node for Host {
             keep_dropped: Duration::from_millis(profile.keep_dropped),
             default_retention: profile.retention.map(Duration::from_millis),
             has_archive: profile.has_archive,
+            // Only the write rate counts, because the simulated stores have no size.
+            split: profile.split_window.map(|window| SplitPolicy {
+                window: Duration::from_millis(window),
+                bytes: 0,
+                writes_per_second: 1,
+            }),
         }
     }
 
@@ -198,6 +221,14 @@ impl Node for Host {
                 }
             }
         })
+    }
+
+    fn steady_nodes(&self) -> Option<SteadyNodes> {
+        let meta = with(|world| world.cluster.meta.state().clone());
+        let peers = Vec::from_iter(meta.voting().map(|(peer, _)| peer));
+        let room = Capacity { spare_bytes: u64::MAX, ..Capacity::default() };
+        let capacities = Capacities(peers.iter().map(|peer| (*peer, room)).collect());
+        Some(SteadyNodes { peers, replication_factor: meta.replication_factor, capacities })
     }
 
     fn place(&self, meta: &MetaState, partitions: u32, source: Option<Origin>) -> NewLayout {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    placement::database::{CopySource, DatabaseId, Directory, LayoutId},
+    placement::database::{CopySource, DatabaseCommand, DatabaseId, Directory, LayoutId},
     storage::graph_store::{KeyRange, Order, ReadView as _},
     txn::Timestamp,
 };
@@ -47,6 +47,7 @@ pub(super) struct Contents {
     source: Option<DatabaseId>,
     /// It was created to replace another database.
     is_successor: bool,
+    pub(super) is_automatic: bool,
     /// Values that an erasure has reported as gone from it.
     erased: BTreeSet<String>,
     dropped_at: Option<u64>,
@@ -81,6 +82,18 @@ impl Effect {
 }
 
 impl Reference {
+    /// Tracks which partition counts are stated. `new` is the id of a database that the command has created.
+    pub(super) fn on_command(&mut self, command: &DatabaseCommand, new: DatabaseId) {
+        let (id, is_automatic) = match *command {
+            DatabaseCommand::CreateAutomatic { .. } => (new, true),
+            DatabaseCommand::Stage { is_automatic, .. } => (new, is_automatic),
+            DatabaseCommand::SetAutomatic(id, is_automatic) => (id, is_automatic),
+            DatabaseCommand::Repartition(id, _) => (id, false),
+            _ => return,
+        };
+        self.of(id).is_automatic = is_automatic;
+    }
+
     pub(super) fn of(&mut self, id: DatabaseId) -> &mut Contents {
         self.databases.entry(id).or_default()
     }

@@ -37,12 +37,6 @@ pub use self::{
     state::{live_nodes::SharedLiveNodes, transaction::clock_of},
 };
 pub use self::{
-    apply::import,
-    read::{conflict, feed, mvcc, read_set, validation},
-    state::{commit, digest, guard, numeric_id, seal, single, transaction},
-    transfer::{archive, copy, cut, snapshot},
-};
-pub use self::{
     apply::{ENTITY_BYTES_MAX, Effect, GraphMachine},
     model::{
         block::{Block, EdgeBlock, Generation, Kind, Marks, NodeBlock, VersionBlock},
@@ -60,6 +54,12 @@ pub use self::{
         rows::{Applied, applied, group_prefix},
         session::{CLIENTS_MAX, FORGOTTEN_ENTRIES, IDLE_ENTRIES},
     },
+};
+pub use self::{
+    apply::{import, is_client_write},
+    read::{conflict, feed, mvcc, read_set, validation},
+    state::{commit, digest, guard, numeric_id, seal, single, transaction},
+    transfer::{archive, copy, cut, snapshot},
 };
 #[cfg(feature = "node")]
 pub use self::{model::json, state::sample, transfer::bulk};

@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use kotoba_base::limits::OPERATION_BYTES_MAX;
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{
@@ -45,6 +45,7 @@ struct Driver<'a> {
     copier: Copier,
     checkpointed: Duration,
     paused: Option<Duration>,
+    is_throttling: bool,
 }
 
 impl Jobs<'_> {
@@ -81,7 +82,16 @@ impl Jobs<'_> {
         let (source, target) = (self.layout(source)?, self.layout(job.target)?);
         let copier = Copier::new(job.clone(), source.partition_count(), target.partition_count());
         let (id, checkpointed) = (target.database(), self.node.elapsed());
-        let mut driver = Driver { jobs: self, job: &job, source, target, copier, checkpointed, paused: None };
+        let mut driver = Driver {
+            jobs: self,
+            job: &job,
+            source,
+            target,
+            copier,
+            checkpointed,
+            paused: None,
+            is_throttling: false,
+        };
         let Err(error) = driver.run().await else { return Ok(ControlFlow::Break(())) };
         if matches!(error.code(), ErrorCode::DiskFull | ErrorCode::MalformedValue | ErrorCode::TooLarge) {
             return self.cancel(job.target, &error.what()).await.map(ControlFlow::Break);
@@ -96,7 +106,12 @@ impl Jobs<'_> {
     /// Begins a copy again, from its source's current layout.
     pub(crate) async fn restart(self, job: &CopyJob) -> Result<(), ClusterError> {
         let (directory, target) = (self.node.directory(), self.layout(job.target)?);
+        let is_automatic = directory.get(target.database()).is_some_and(|database| database.is_automatic);
         let id = match job.source {
+            // Frequent erasures would restart it for ever, and its pins would keep all history meanwhile.
+            CopySource::Own(_) if is_automatic => {
+                return self.cancel(job.target, "an erasure has interrupted it").await;
+            }
             CopySource::Own(_) => Some(target.database()),
             _ => directory.get(target.database()).and_then(|database| database.parent),
         };
@@ -236,8 +251,11 @@ impl Driver<'_> {
         let (jobs, node, source, copy) = (self.jobs, self.jobs.node, &self.source, self.job.target);
         match step {
             Step::Pin => {
-                source.propose_everywhere(CopyEntry::Pin(copy, source.timestamp().await?).encode()).await?;
+                let timestamp = source.timestamp().await?;
+                source.propose_everywhere(CopyEntry::Pin(copy, timestamp).encode()).await?;
+                self.copier.on_pinned(timestamp);
             }
+            Step::Throttle(bytes) => self.throttle(Some(bytes)).await,
             Step::Read(requests) => {
                 let reading = requests.iter().map(|(partition, request)| {
                     if request.pass == Pass::Loaded { &self.target } else { source }
@@ -271,9 +289,19 @@ impl Driver<'_> {
         Ok(true)
     }
 
+    /// Gives the writers of each source a budget, or releases them.
+    async fn throttle(&mut self, bytes: Option<u64>) {
+        if std::mem::replace(&mut self.is_throttling, bytes.is_some()) || bytes.is_some() {
+            join_all(Vec::from_iter(
+                self.source.partitions().map(|partition| self.source.throttle(partition, bytes)),
+            ))
+            .await;
+        }
+    }
+
     /// Returns whether this coordinator has paused the database.
     async fn seal(&mut self) -> Result<bool, ClusterError> {
-        let (node, source) = (self.jobs.node, &self.source);
+        let (node, source) = (self.jobs.node, Arc::clone(&self.source));
         let directory = node.directory();
         let Some(online) = directory.get(source.database()).filter(|it| it.status == DatabaseStatus::Online)
         else {
@@ -287,6 +315,7 @@ impl Driver<'_> {
         self.paused = Some(node.elapsed());
         // A node that knows of the pause begins no transaction that the seal would refuse.
         node.announce(NOTICE_MAX).await;
+        self.throttle(None).await;
         let epoch = online.epoch.next(true);
         source.seal(epoch, source.timestamp().await?.including()).await?;
         self.copier.on_sealed(epoch);

@@ -12,6 +12,7 @@
 //! | `lifecycle` | creates, seals, drops and purges databases |
 //! | `schedule` | when the meta group's leader resumes a job |
 //! | `copy` | branches and repartitioning |
+//! | `split` | decides on automatic repartitioning |
 //! | `replacement` | `CREATE OR REPLACE DATABASE` |
 //! | `retention` | collects expired history, and removes tombstones |
 //! | `erasure` | `db.erase` |
@@ -29,14 +30,16 @@ mod node;
 mod replacement;
 pub mod retention;
 mod schedule;
+mod split;
 mod waiting;
 
 pub use self::{
     copy::Origin,
     names::is_visible,
-    node::{CopyPhase, DirectoryEdit, Layout, Node, Pending, RegisterEdit, Settings},
+    node::{CopyPhase, DirectoryEdit, Layout, Node, Pending, RegisterEdit, Settings, SteadyNodes},
     replacement::{StageRefusal, Successor},
     schedule::Schedule,
+    split::{SplitPolicy, Splitter},
     waiting::PAUSE_MAX,
 };
 

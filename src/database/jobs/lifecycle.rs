@@ -2,13 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use kotoba_base::level::FeatureLevel;
 use kotoba_error::ClusterError;
 use kotoba_graph::{history::Retention, seal::Seal};
 use kotoba_placement::{
     MetaState, Register,
     database::{
         DatabaseCommand, DatabaseId, DatabaseOptions, DatabaseRefusal, Directory, JobStep, LayoutId,
-        SealEpoch,
+        PartitionCount, SealEpoch,
     },
 };
 use kotoba_txn::Timestamp;
@@ -34,14 +35,18 @@ impl Jobs<'_> {
     pub async fn create(
         self,
         name: &str,
-        partitions: u32,
+        partitions: PartitionCount,
         origin: Option<Origin>,
         options: DatabaseOptions,
     ) -> Result<Result<(), DatabaseRefusal>, ClusterError> {
-        let create = |meta: &MetaState, _: &Directory| DatabaseCommand::Create {
-            name: name.to_owned(),
-            layout: self.node.place(meta, partitions, origin),
-            options,
+        let is_automatic =
+            partitions.is_automatic && self.node.settings().level >= FeatureLevel::AUTOMATIC_PARTITIONS;
+        let create = |meta: &MetaState, _: &Directory| {
+            let (name, layout) = (name.to_owned(), self.node.place(meta, partitions.count, origin));
+            match is_automatic {
+                true => DatabaseCommand::CreateAutomatic { name, layout, options },
+                false => DatabaseCommand::Create { name, layout, options },
+            }
         };
         self.node.change(&create).await
     }

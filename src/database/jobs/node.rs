@@ -5,6 +5,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
 use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::PeerId;
 use kotoba_error::ClusterError;
 use kotoba_graph::{
     copy::{PageReply, PageRequest},
@@ -14,13 +15,14 @@ use kotoba_graph::{
 use kotoba_isolation::Transaction;
 use kotoba_placement::{
     MetaState, PartitionId, Register, Registers,
+    capacity::Capacities,
     database::{
         ControlState, DatabaseCommand, DatabaseId, DatabaseRefusal, Directory, LayoutId, NewLayout, Now,
     },
 };
 use kotoba_txn::{Holder, Outcome, Timestamp};
 
-use crate::Origin;
+use crate::{Origin, SplitPolicy};
 
 /// A request to the cluster. One that fails may still take effect, even later.
 pub type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
@@ -40,6 +42,16 @@ pub struct Settings {
     pub keep_dropped: Duration,
     pub default_retention: Option<Duration>,
     pub has_archive: bool,
+    /// `None`: no database is repartitioned automatically.
+    pub split: Option<SplitPolicy>,
+}
+
+/// The data nodes of a cluster in which nothing is changing.
+#[derive(Clone, Debug)]
+pub struct SteadyNodes {
+    pub peers: Vec<PeerId>,
+    pub replication_factor: u32,
+    pub capacities: Capacities,
 }
 
 /// The failpoints of a copy.
@@ -80,6 +92,9 @@ pub trait Node: Send + Sync {
 
     /// Changes the directory by compare-and-set. `edit` is called again after a concurrent change.
     fn change<'a>(&'a self, edit: DirectoryEdit<'a>) -> Pending<'a, Result<(), DatabaseRefusal>>;
+
+    /// `None` while a member is down, sick or has another version, or a replica is moving. Absent members do not count.
+    fn steady_nodes(&self) -> Option<SteadyNodes>;
 
     /// Places a new layout on the nodes that are fit.
     fn place(&self, meta: &MetaState, partitions: u32, origin: Option<Origin>) -> NewLayout;
@@ -177,8 +192,16 @@ pub trait Layout: Send + Sync {
     /// Fails if a disk of the layout has no room for a copy.
     fn check_room(&self) -> Result<(), ClusterError>;
 
+    /// Has a partition's leader accept only about so many bytes of proposals, until the next call or for a few seconds. `None` ends the
+    /// limit. It is advisory, so the request may be lost.
+    fn throttle(&self, partition: PartitionId, bytes: Option<u64>) -> BoxFuture<'_, ()>;
+
     /// Whether this node believes that it leads a partition. The following methods read its replica.
     fn leads(&self, partition: PartitionId) -> bool;
+
+    fn applied_index(&self, partition: PartitionId) -> Option<u64>;
+
+    fn stored_bytes(&self, partition: PartitionId) -> u64;
 
     fn oldest_pin(&self, partition: PartitionId) -> Result<Option<LayoutId>, ClusterError>;
 

@@ -11,7 +11,8 @@ use kotoba_isolation::{constraints::schema_history::SchemaHistory, reader::Parti
 use kotoba_placement::{
     MetaState, Register,
     database::{
-        CopySource, DatabaseCommand, DatabaseId, DatabaseOptions, DatabaseRefusal, Directory, Replacement,
+        CopySource, DatabaseCommand, DatabaseId, DatabaseOptions, DatabaseRefusal, Directory, PartitionCount,
+        Replacement,
     },
 };
 use kotoba_txn::Timestamp;
@@ -30,7 +31,7 @@ const CHANGES_PER_PAGE: u32 = 64;
 
 /// A database that is to replace another.
 pub struct Successor<'a> {
-    pub partitions: u32,
+    pub partitions: PartitionCount,
     pub origin: Option<Origin>,
     /// Makes its options from the target's.
     pub options: &'a (dyn Fn(DatabaseOptions) -> DatabaseOptions + Sync),
@@ -75,7 +76,9 @@ impl Jobs<'_> {
         let stage = |meta: &MetaState, now: &Directory| {
             id.store(now.next_id().0, Relaxed);
             let options = options(now.get(target).map(|it| it.options).unwrap_or_default());
-            DatabaseCommand::Stage { target, layout: node.place(meta, partitions, origin), options, guard }
+            let (layout, is_automatic) =
+                (node.place(meta, partitions.count, origin), partitions.is_automatic);
+            DatabaseCommand::Stage { target, layout, options, guard, is_automatic }
         };
         Ok(node.change(&stage).await?.map(|()| DatabaseId(id.load(Relaxed))).map_err(StageRefusal::Directory))
     }

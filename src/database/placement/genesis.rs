@@ -169,6 +169,13 @@ impl ClusterId {
     pub fn founded_at(self, level: kotoba_base::level::FeatureLevel) -> Self {
         Self(xxh3_128_with_seed(&self.0, level.number().into()).to_be_bytes())
     }
+
+    /// The id of a cluster with the same first members whose partition count is automatic.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_automatic_partitions(self) -> Self {
+        Self(xxh3_128_with_seed(&self.0, CLUSTER_ID_SEED).to_be_bytes())
+    }
 }
 
 fn check(

@@ -31,7 +31,7 @@ const STATE_VERSION_WITH_ABSENT: u8 = 7;
 const STATE_VERSION_WITH_ANCHORS: u8 = 8;
 /// Followed by the directory and a state of another version. Written once a database was created.
 const STATE_VERSION_WITH_DIRECTORY: u8 = 9;
-/// Followed by the lineages of databases and a state with a directory. Written only if there are any.
+/// Followed by the lineages of databases, the automatic databases, and a state with a directory. Written only if there are any.
 const STATE_VERSION_WITH_LINEAGES: u8 = 10;
 const COMMAND_VERSION: u8 = 2;
 
@@ -318,7 +318,9 @@ impl MetaGroup {
             .then(|| codec::encode(STATE_VERSION_WITH_ANCHORS, &self.control.anchors));
         let directory =
             self.directory.as_deref().map(|directory| codec::encode(STATE_VERSION_WITH_DIRECTORY, directory));
-        let lineages = self.directory.as_deref().map(Directory::lineages).filter(|all| !all.is_empty());
+        let lineages =
+            self.directory.as_deref().map(|directory| (directory.lineages(), directory.automatic()));
+        let lineages = lineages.filter(|lists| *lists != Default::default());
         let lineages = lineages.map(|lineages| codec::encode(STATE_VERSION_WITH_LINEAGES, &lineages));
         [lineages.unwrap_or_default(), directory.unwrap_or_default(), anchors.unwrap_or_default(), bytes]
             .concat()
@@ -332,16 +334,19 @@ impl MetaGroup {
         let extension = bytes.strip_prefix(&[STATE_VERSION_WITH_LINEAGES]);
         let split =
             extension.map(postcard::take_from_bytes).transpose().map_err(|_| DecodeError::Malformed)?;
-        let (lineages, bytes): (Vec<_>, _) = split.unwrap_or((Vec::new(), bytes));
+        let ((lineages, automatic), bytes): ((Vec<_>, Vec<_>), _) =
+            split.unwrap_or((Default::default(), bytes));
         let body = bytes.strip_prefix(&[STATE_VERSION_WITH_DIRECTORY]);
         let split = body.map(postcard::take_from_bytes).transpose().map_err(|_| DecodeError::Malformed)?;
         let (mut directory, rest) = split.unwrap_or((Directory::default(), bytes));
         let group = Self::decode_without_directory(rest)?;
         let is_expected = directory.version() > 0 && group.level >= FeatureLevel::COMMIT_IDS;
-        let has_lineages = !lineages.is_empty() && group.level >= FeatureLevel::LINEAGE;
+        let has_lineages =
+            !(lineages.is_empty() && automatic.is_empty()) && group.level >= FeatureLevel::LINEAGE;
         if body.is_some() != is_expected
             || extension.is_some() != has_lineages
             || !directory.restore_lineages(&lineages)
+            || !directory.restore_automatic(&automatic)
             || !directory.matches(&group.state)
         {
             return Err(DecodeError::Contradiction("the list of databases is invalid"));

@@ -63,6 +63,12 @@ impl FeatureLevel {
     /// Partitions assign numeric ids, and a transaction leaves one version of an entity that it has created.
     #[doc(hidden)]
     pub const ASSIGNED_IDS: Self = Self::LINEAGE;
+    /// A node's tables have format 2.
+    #[doc(hidden)]
+    pub const TABLES_2: Self = Self::LINEAGE;
+    /// A database without a stated partition count begins with one partition, and is repartitioned as it grows.
+    #[doc(hidden)]
+    pub const AUTOMATIC_PARTITIONS: Self = Self::LINEAGE;
 
     /// The lowest level that can hold a partition's backup. A restore drops the records of staged commits without reading them,
     /// and change rows start afresh.

@@ -100,7 +100,7 @@ pub const VERIFY_ROWS_MAX: u32 = 10_000;
 /// Bytes of one entity's block, whatever updates add to it.
 pub const ENTITY_BYTES_MAX: usize = 4 << 20;
 /// Clients whose outcomes one partition remembers.
-pub const CLIENTS_MAX: u64 = 1 << 20;
+pub const CLIENTS_MAX: u64 = 1 << 26;
 /// Commands waiting to enter a node's driver.
 pub const COMMANDS_WAITING_MAX: usize = 16_384;
 /// Writes forwarded to one node that await a response.

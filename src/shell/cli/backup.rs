@@ -18,7 +18,10 @@ use kotoba_node::backup::{
 };
 use kotoba_placement::{PartitionId, Register, Registers};
 use kotoba_query::Value;
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::database::repartitioned,
+};
 use kotoba_runtime::{fs, tasks};
 use kotoba_txn::Timestamp;
 use serde_json::json;
@@ -119,12 +122,41 @@ struct SavedDatabase {
     timestamp: Option<u64>,
 }
 
+/// Begins again if the database is repartitioned meanwhile.
 async fn save_database(
     client: &Client,
     dir: &Path,
     as_of: Option<&str>,
 ) -> Result<SavedDatabase, ClusterError> {
-    let cluster = client.refresh().await?;
+    loop {
+        let client = client.in_current_layout().await?;
+        let cluster = client.refresh().await?;
+        let partitions = cluster.partition_count;
+        let error = match save_layout(&client, cluster, dir, as_of).await {
+            Ok(saved) => return Ok(saved),
+            Err(error) => error,
+        };
+        let has_switched = error.what().contains(&*repartitioned().what())
+            || client.refresh().await.is_ok_and(|cluster| cluster.partition_count != partitions);
+        if !has_switched {
+            return Err(error);
+        }
+        output::message("the database was repartitioned: the backup begins again");
+        for path in (0..partitions)
+            .map(|partition| dir.join(file_name(PartitionId(partition))))
+            .filter(|path| path.exists())
+        {
+            std::fs::remove_file(&path).map_err(|error| unwritable(&path, &error))?;
+        }
+    }
+}
+
+async fn save_layout(
+    client: &Client,
+    cluster: v1::ClusterConfig,
+    dir: &Path,
+    as_of: Option<&str>,
+) -> Result<SavedDatabase, ClusterError> {
     let as_of = match as_of {
         Some(when) => {
             let snapshot = history::call(
@@ -230,7 +262,11 @@ async fn save(client: &Client, partition: PartitionId, dir: &Path) -> Result<Sav
         match fetch(client, address, partition, dir).await {
             Ok(saved) => return Ok(saved),
             // No other node would help.
-            Err(error) if error.code() == ErrorCode::File => return Err(error),
+            Err(error)
+                if error.code() == ErrorCode::File || error.what().contains(&*repartitioned().what()) =>
+            {
+                return Err(error);
+            }
             Err(error) => last = Some(error),
         }
     }

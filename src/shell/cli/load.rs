@@ -52,7 +52,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<ExitCode, ClusterError> {
             "load takes no --database: the new database's name follows the directory",
         ));
     }
-    let manifest = manifest_at(&args.backup, args.as_of)?;
+    let manifest = manifest_at(&args.backup, args.as_of)?.with_partitions_option(args.partitions);
     let partitions = args.partitions.unwrap_or(DATABASE_PARTITIONS_MAX.min(manifest.partitions.len() as u32));
     let (client, name) = (connect(args.connect).await?, args.name.clone());
     let versions = blocking(move || send(&client, &args.backup, &manifest, name, partitions)).await?;

@@ -35,7 +35,7 @@ use super::{
 
 pub(super) async fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     let settings = Settings::gather(args.node, |name| env::var(name).ok())?;
-    let manifest = manifest_at(&args.backup, args.as_of.clone())?;
+    let manifest = manifest_at(&args.backup, args.as_of.clone())?.with_partitions_option(settings.partitions);
     let further = further_backups(&args.backup, args.as_of.as_deref(), &args.without)?;
     let timestamp = manifest.timestamp().map(|timestamp| timestamp.0);
     let saved = manifest.partitions.len();

@@ -358,6 +358,13 @@ impl Settings {
     }
 
     fn check_counts(&self) -> Result<(), ClusterError> {
+        if self.partitions == Some(0) {
+            let what = format!(
+                "--partitions is 0: give 1 to {}, or leave it out for an automatic partition_count",
+                kotoba_base::limits::PARTITIONS_MAX
+            );
+            return Err(ClusterError::new(ErrorCode::Configuration, what));
+        }
         let default = ClusterConfig::default();
         let or = |said: Option<u32>, default| said.map_or(default, |number| number as usize);
         let config = ClusterConfig {

@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use kotoba_base::limits::CLIENT_ID_BYTES_MAX;
+use kotoba_base::limits::{CLIENT_ID_BYTES_MAX, SESSION_OUTCOMES_MAX};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Change, Marks};
 use kotoba_placement::PartitionId;
@@ -97,6 +97,8 @@ pub struct Client {
 struct Session {
     client_id: String,
     ids: Mutex<RequestIds>,
+    /// Notified when a request is answered or abandoned.
+    settled: tokio::sync::Notify,
     /// The highest timestamp seen in a response.
     after: AtomicU64,
 }
@@ -111,7 +113,12 @@ impl Session {
             Some(id) => id,
             None => random_client_id()?,
         };
-        Ok(Self { client_id, ids: Mutex::default(), after: AtomicU64::new(0) })
+        Ok(Self {
+            client_id,
+            ids: Mutex::default(),
+            settled: tokio::sync::Notify::new(),
+            after: AtomicU64::new(0),
+        })
     }
 }
 
@@ -324,16 +331,15 @@ impl Client {
         consistency: v1::Consistency,
     ) -> Result<(Receipt, Option<Change>), ClusterError> {
         convert::check_depth(&operation)?;
-        let ids = &self.session.ids;
         let (request_id, on_drop) = match request_id {
             Some(0) => return Err(ClusterError::new(ErrorCode::MalformedValue, "request ids begin at 1")),
             Some(request_id) => {
-                lock(ids).begin_as(request_id);
+                lock(&self.session.ids).begin_as(request_id);
                 (request_id, OnDrop::Keep)
             }
-            None => (lock(ids).begin(), OnDrop::End),
+            None => (self.next_request_id().await, OnDrop::End),
         };
-        let mut guard = RequestIdGuard { ids, request_id, on_drop };
+        let mut guard = RequestIdGuard { session: &self.session, request_id, on_drop };
         let request = v1::ClientRequest {
             client_id: self.session.client_id.clone(),
             request_id,
@@ -350,6 +356,20 @@ impl Client {
         let unknown = outcome.as_ref().is_err_and(|error| error.code().effect() == Effect::Unknown);
         guard.on_drop = if unknown { OnDrop::Keep } else { OnDrop::End };
         outcome
+    }
+
+    /// Waits while a new request could make a partition forget one that is still being retried.
+    async fn next_request_id(&self) -> u64 {
+        // Requests spread over the partitions by their hashes.
+        let span =
+            SESSION_OUTCOMES_MAX as u64 * u64::from(self.routes().partition_count().div_ceil(2).max(1));
+        loop {
+            let settled = self.session.settled.notified();
+            if let Some(id) = { lock(&self.session.ids).begin_within(span) } {
+                return id;
+            }
+            settled.await;
+        }
     }
 
     async fn write_with_retries(
@@ -606,17 +626,19 @@ enum OnDrop {
 
 /// Settles a request id, even if the caller cancels the call.
 struct RequestIdGuard<'a> {
-    ids: &'a Mutex<RequestIds>,
+    session: &'a Session,
     request_id: u64,
     on_drop: OnDrop,
 }
 
 impl Drop for RequestIdGuard<'_> {
     fn drop(&mut self) {
-        let mut ids = lock(self.ids);
+        let mut ids = lock(&self.session.ids);
         match self.on_drop {
             OnDrop::End => ids.end(self.request_id),
             OnDrop::Keep => ids.give_up(self.request_id),
         }
+        drop(ids);
+        self.session.settled.notify_waiters();
     }
 }

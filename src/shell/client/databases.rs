@@ -29,8 +29,11 @@ impl Client {
         request
     }
 
-    /// A new client of the same database, which may scan the partitions that a repartitioning has made.
-    #[doc(hidden)]
+    /// A new client of the same database, which may scan the partitions that a repartitioning has made. This client's scans are refused
+    /// from then on, because its caller may still count the old partitions.
+    ///
+    /// # Errors
+    /// No answer within the deadline.
     pub async fn in_current_layout(&self) -> Result<Self, ClusterError> {
         let signature = self.shared.channels.signature.clone();
         let client = Self::unconnected(self.addresses_to_try(), self.shared.options.clone(), signature)?;

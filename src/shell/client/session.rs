@@ -34,11 +34,20 @@ impl Default for RequestIds {
 
 impl RequestIds {
     /// A new id.
-    pub(super) fn begin(&mut self) -> u64 {
+    fn begin(&mut self) -> u64 {
         let id = self.next;
         self.next += 1;
         self.unanswered.insert(id);
         id
+    }
+
+    /// Like [`Self::begin`], unless a request that is still being retried is `span` ids older. A partition remembers only a client's
+    /// latest outcomes, so that request would expire.
+    pub(super) fn begin_within(&mut self, span: u64) -> Option<u64> {
+        // No abandoned request is retried on its own.
+        let is_far = |id: &&u64| self.next - **id >= span;
+        let is_blocked = self.unanswered.iter().take_while(is_far).any(|id| !self.unknown.contains(id));
+        (!is_blocked).then(|| self.begin())
     }
 
     /// The caller's own id, used before or not.
@@ -78,6 +87,16 @@ impl RequestIds {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn new_ids_wait_for_a_slow_request_but_not_for_an_abandoned_one() {
+        let mut ids = RequestIds::default();
+        assert_eq!([(); 4].map(|()| ids.begin_within(3)), [Some(1), Some(2), Some(3), None]);
+        ids.end(3);
+        assert_eq!(ids.begin_within(3), None);
+        ids.give_up(1);
+        assert_eq!([(); 2].map(|()| ids.begin_within(3)), [Some(4), None]);
+    }
 
     #[test]
     fn acked_below_is_the_oldest_unanswered_id() {

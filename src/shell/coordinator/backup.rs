@@ -30,8 +30,7 @@ impl TransactionManager {
                 let mut registers = Arc::unwrap_or_clone(database.registers());
                 registers.remove_transient();
                 Arc::unwrap_or_clone(self.users.accounts()?).save_for(database.id, &mut registers);
-                // Even empty settings tell the previous release's restore that the backup implies no older defaults.
-                registers.set(Register::Settings, self.settings().encode());
+                self.save_settings(&mut registers);
                 Ok::<Bytes, ClusterError>(registers.encode().into())
             };
             if is_latest && is_unused {

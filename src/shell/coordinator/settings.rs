@@ -1,6 +1,6 @@
 //! Reads and changes the [cluster's settings](ClusterSettings).
 
-use kotoba_placement::Register;
+use kotoba_placement::{Register, Registers};
 use kotoba_query::{Value, show};
 use kotoba_rpc::{
     error::ClusterError,
@@ -15,6 +15,22 @@ impl TransactionManager {
         ClusterSettings::decode(
             self.router.handle.shared.default_database.registers().get(Register::Settings),
         )
+    }
+
+    pub(crate) fn has_automatic_partitions(&self) -> bool {
+        self.router
+            .handle
+            .shared
+            .directory()
+            .get(self.database().id)
+            .is_some_and(|database| database.is_automatic)
+    }
+
+    /// Adds the settings to the registers of a backup.
+    pub(crate) fn save_settings(&self, registers: &mut Registers) {
+        // Even empty settings tell the previous release's restore that the backup implies no older defaults.
+        registers.set(Register::Settings, self.settings().encode());
+        ClusterSettings::mark_automatic_partitions(registers, self.has_automatic_partitions());
     }
 
     pub(crate) async fn change_setting(&self, name: &str, value: Option<&str>) -> Result<(), ClusterError> {

@@ -106,6 +106,9 @@ pub struct NodeConfig {
     pub logs: Logs,
 }
 
+/// The partitions of a cluster without a stated count, if a founder cannot repartition automatically. Release 0.2.1 has this default.
+const FALLBACK_PARTITIONS: u32 = 64;
+
 impl NodeConfig {
     fn peer_signature(&self) -> Signature {
         Signature::default().with_secret(self.cluster_secret.as_ref())
@@ -121,14 +124,8 @@ impl NodeConfig {
 
     /// The partition count and replication factor of a new cluster.
     fn counts(&self) -> (u32, u32) {
-        let default = ClusterConfig::default();
-        let or = |configured: Option<u32>, default: usize| {
-            configured.unwrap_or_else(|| u32::try_from(default).unwrap_or(u32::MAX))
-        };
-        (
-            or(self.partition_count, default.partition_count),
-            or(self.replication_factor, default.replication_factor),
-        )
+        let factor = ClusterConfig::default().replication_factor as u32;
+        (self.partition_count.unwrap_or(FALLBACK_PARTITIONS), self.replication_factor.unwrap_or(factor))
     }
 
     /// Warns about each configured count that differs from the cluster's, and so is ignored.
@@ -137,6 +134,10 @@ impl NodeConfig {
             ("partitions", self.partition_count, began.partition_count),
             ("replication factor", self.replication_factor, began.replication_factor),
         ];
+        if self.partition_count == Some(began.partition_count) && began.has_automatic_partitions {
+            let what = "the stated partitions are ignored: the cluster began with an automatic count, which ALTER DATABASE can change";
+            tracing::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
+        }
         for (what, configured, is) in counts {
             if let Some(configured) = configured.filter(|configured| *configured != is) {
                 let what = format!("{what} {configured} is ignored: the cluster began with {is}");
@@ -236,6 +237,10 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     plan.founding_refusal = protection::founding_refusal(&config).map(|error| error.what());
     plan.has_fixed_port = config.listen.port() != 0;
     let hello = LocalHello::new(&identity, key, own_address.clone(), plan.addresses(), partitions, factor);
+    if config.partition_count.is_none() {
+        plan.has_automatic_partitions = true;
+        hello.set_automatic_partitions();
+    }
     if !config.tuning.raft.election_delay.is_zero() {
         hello.set_election_delay();
     }

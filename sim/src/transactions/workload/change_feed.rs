@@ -93,7 +93,8 @@ impl Mirror {
                 changed.push(group_of(partition));
             }
         }
-        let (mut feed, mut events) = (ChangeFeed::new(self.position, changed), 0);
+        let (mut feed, mut events) =
+            (ChangeFeed::new(self.position, changed, kotoba_db_cluster::FeatureLevel::CURRENT), 0);
         while events < events_max {
             if let Some(event) = feed.pop() {
                 let verdict = self.apply(event);

@@ -93,7 +93,7 @@ impl Applying<'_> {
             }
             Record::NextId(serial) => self.raise_next_id(serial),
             Record::Session(copy) => {
-                return Ok(sessions.merge(&mut self.overlay, &copy, self.index)?.then_some(0));
+                return Ok(sessions.merge(&mut self.overlay, &copy, self.index, self.level)?.then_some(0));
             }
         }
         Ok(Some(0))

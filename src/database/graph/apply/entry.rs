@@ -68,6 +68,19 @@ impl<'e> Entry<'e> {
     }
 }
 
+/// Whether a proposal is a client's write, which may be throttled. The entries that end a transaction or drive a copy are not.
+#[must_use]
+pub fn is_client_write(group: GroupId, proposal: &[u8]) -> bool {
+    /// Only writes are larger, and decoding them would be costly.
+    const DECODED_BYTES_MAX: usize = 4 << 10;
+    let decode = || Entry::decode(group, FeatureLevel::CURRENT, crate::commit::Preamble::split(proposal).1);
+    match (proposal.len() <= DECODED_BYTES_MAX).then(decode).flatten() {
+        Some(Entry::Transaction(.., entry)) => !entry.writes().is_empty(),
+        Some(Entry::Execute(..) | Entry::Import(..)) | None => true,
+        Some(_) => false,
+    }
+}
+
 /// Splits off an entry's prefix, if it has one and the level allows it.
 fn prefix<T: DeserializeOwned + Default>(level: FeatureLevel, kind: u8, payload: &[u8]) -> (T, &[u8]) {
     let split = split_prefix(kind, payload).filter(|_| level >= FeatureLevel::CATALOGUE);

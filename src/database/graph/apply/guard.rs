@@ -56,7 +56,9 @@ impl Applying<'_> {
         let index = self.index;
         for operation in &header.operations {
             // Exactly once: the client may have retried the operation through another node.
-            if let Admission::Answer(_) = sessions.admit(&mut self.overlay, &operation.request(), index)? {
+            if let Admission::Answer(_) =
+                sessions.admit(&mut self.overlay, &operation.request(), index, self.level)?
+            {
                 let Entry::Commit { attempt, .. } = entry else { return Ok(Outcome::Refused) };
                 return txn::apply(self, self.group.local(), Entry::Abort(attempt));
             }
@@ -69,7 +71,7 @@ impl Applying<'_> {
         for operation in &header.operations {
             let request = operation.request();
             // The previous operation may have filled the session.
-            if let Admission::New = sessions.admit(&mut self.overlay, &request, index)? {
+            if let Admission::New = sessions.admit(&mut self.overlay, &request, index, self.level)? {
                 let [cid, version] = [operation.identity, operation.version].map(Cid::from_digest);
                 let report =
                     Report { change: Some(operation.change), number: timestamp, ..Report::default() };

@@ -25,6 +25,7 @@ use std::{
 };
 
 use bytes::Bytes;
+pub use entry::is_client_write;
 pub use kotoba_base::limits::ENTITY_BYTES_MAX;
 use kotoba_base::{hashed::HashSet, level::FeatureLevel};
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
@@ -495,7 +496,7 @@ impl Applying<'_> {
         execute: impl FnOnce(&mut Self, &mut Sessions) -> Result<txn::Outcome, StoreError>,
     ) -> Result<ApplyResult, StoreError> {
         let index = self.index;
-        let answer = match sessions.admit(&mut self.overlay, request, index)? {
+        let answer = match sessions.admit(&mut self.overlay, request, index, self.level)? {
             Admission::Answer(Ok(outcome)) => {
                 Ok(transaction::parse_outcome(&outcome).ok_or(StoreError::Damaged("an outcome"))?)
             }

@@ -97,7 +97,7 @@ impl Applying<'_> {
             operation = OperationRef::Other(marked);
         }
         let request = sessions.request(client_id, request_id, acked_below, fingerprint);
-        match sessions.admit(&mut self.overlay, &request, index)? {
+        match sessions.admit(&mut self.overlay, &request, index, self.level)? {
             Admission::Answer(Ok(outcome)) => {
                 return Report::decode(&outcome).ok_or(StoreError::Damaged("an outcome"));
             }

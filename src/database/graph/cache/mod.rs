@@ -572,6 +572,10 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         self.store.damaged_groups()
     }
 
+    fn group_bytes(&self, group: GroupId) -> u64 {
+        self.store.group_bytes(group)
+    }
+
     fn drop_group(&self, group: GroupId) -> Result<(), StoreError> {
         let state = self.group_state(group);
         {

@@ -1,13 +1,17 @@
 //! The change feed: merges the partitions' change rows into one order. No I/O.
 //!
 //! Changes are ordered by timestamp. Within one, nodes come before edges, so that a consumer has an edge's endpoints; then they are
-//! ordered by partition, log index and identity. That order is the same on all replicas, so a position outlives a failover.
+//! ordered by log index and identity. A copy keeps both, so a position outlives a failover and a repartitioning.
+//!
+//! Below feature level 11 the partition comes before the log index, and a position within a timestamp holds only in its layout. A feed
+//! that resumes from such a position keeps that order until the timestamp ends.
 
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, BinaryHeap, VecDeque},
 };
 
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
 use kotoba_placement::{GroupIdExt as _, database::LayoutId};
 use kotoba_store::graph_store::StoreError;
@@ -26,6 +30,9 @@ const BUFFERED_ROWS: u32 = 16_384;
 /// A stream's pages stop growing at its share of these bytes.
 const BUFFERED_BYTES: usize = 8 << 20;
 
+/// Stands for the partition in a position that holds in every layout. No layout has this group, so release 0.2.1 refuses the position.
+const ANY_PARTITION: GroupId = GroupId(u32::MAX);
+
 /// A place in the feed. Changes up to it were delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FeedPosition {
@@ -42,12 +49,24 @@ struct StreamId {
     partition: GroupId,
 }
 
+impl StreamId {
+    /// What orders the stream's changes at a timestamp.
+    fn at(self, timestamp: Timestamp, by_partition_below: Timestamp) -> Self {
+        if timestamp < by_partition_below { self } else { Self { partition: ANY_PARTITION, ..self } }
+    }
+}
+
 impl FeedPosition {
-    /// Whether it is a place in a layout's feed. Within a timestamp each layout has its own order.
+    /// Whether it is a place in a layout's feed.
     #[doc(hidden)]
     #[must_use]
     pub fn holds_in(&self, layout: LayoutId) -> bool {
-        self.last.is_none_or(|(stream, ..)| LayoutId::of(stream.partition) == layout)
+        self.partition().is_none_or(|partition| LayoutId::of(partition) == layout)
+    }
+
+    /// The partition of a position in the order of feature level 10.
+    fn partition(&self) -> Option<GroupId> {
+        self.last.map(|(stream, ..)| stream.partition).filter(|partition| *partition != ANY_PARTITION)
     }
 
     /// Where a consumer continues that has the snapshot at a timestamp.
@@ -116,20 +135,29 @@ pub struct ChangeFeed {
     /// The next event. It waits for the one after it, which tells whether its timestamp is complete.
     pending: Option<ChangeEvent>,
     buffered_bytes: usize,
+    /// The changes below this timestamp are in the order of feature level 10.
+    by_partition_below: Timestamp,
 }
 
 impl ChangeFeed {
     /// `changed` has the global ids of the partitions that may have a version or an intent from the position's timestamp on.
-    pub fn new(from: FeedPosition, changed: impl IntoIterator<Item = GroupId>) -> Self {
+    pub fn new(from: FeedPosition, changed: impl IntoIterator<Item = GroupId>, level: FeatureLevel) -> Self {
+        let by_partition_below = match from.partition() {
+            // The node that made the position may have learned of the level first.
+            None if level >= FeatureLevel::AUTOMATIC_PARTITIONS || from.last.is_some() => Timestamp::ZERO,
+            Some(_) if level >= FeatureLevel::AUTOMATIC_PARTITIONS => from.timestamp.including(),
+            _ => Timestamp(u64::MAX),
+        };
         let ids = changed
             .into_iter()
             .flat_map(|partition| [false, true].map(|of_edges| StreamId { of_edges, partition }));
         let stream = |(stream, id): (usize, StreamId)| {
+            let place = id.at(from.timestamp, by_partition_below);
             let (since, after) = match from.last {
-                Some((last, ..)) if id < last || mutant!(FeedResumesAtNextTimestamp) => {
+                Some((last, ..)) if place < last || mutant!(FeedResumesAtNextTimestamp) => {
                     (from.timestamp.including(), None)
                 }
-                Some((last, index, identity)) if id == last => (
+                Some((last, index, identity)) if place == last => (
                     from.timestamp,
                     Some(changes::key(id.partition, from.timestamp, index, &identity).to_vec()),
                 ),
@@ -148,6 +176,7 @@ impl ChangeFeed {
             heads: BinaryHeap::new(),
             pending: None,
             buffered_bytes: 0,
+            by_partition_below,
         }
     }
 
@@ -181,7 +210,10 @@ impl ChangeFeed {
         for mut entity in response.found {
             let change = entity.take_change()?;
             let timestamp = change.timestamp.ok_or(StoreError::Damaged("a change without a timestamp"))?;
-            let position = FeedPosition { timestamp, last: Some((stream.id, change.index, entity.identity)) };
+            let position = FeedPosition {
+                timestamp,
+                last: Some((stream.id.at(timestamp, self.by_partition_below), change.index, entity.identity)),
+            };
             let event = ChangeEvent { position, entity, change };
             self.buffered_bytes += event.bytes();
             stream.events.push_back(event);

@@ -5,14 +5,14 @@
 //!
 //! Sessions expire by log index, never by a clock. After [`IDLE_ENTRIES`] entries without a request the outcomes are dropped, and a stub
 //! remains that refuses every id up to the largest one seen. Later entries do this work in bounded steps, so it is deterministic. Above
-//! half of [`CLIENTS_MAX`] sessions, stubs are dropped too, after [`FORGOTTEN_ENTRIES`] entries, so new clients eventually find room.
+//! [`CROWDED_SESSIONS`] sessions, stubs are dropped too, after [`FORGOTTEN_ENTRIES`] entries, so new clients eventually find room.
 //!
 //! The rows are authoritative, and recently used sessions are cached. [`Sessions::save`] writes a changed session once per batch.
 
 use std::{collections::BTreeMap, ops::Bound};
 
 use bytes::Bytes;
-use kotoba_base::limits::SESSION_OUTCOMES_MAX;
+use kotoba_base::{level::FeatureLevel, limits::SESSION_OUTCOMES_MAX};
 use kotoba_consensus::{
     raft::{GroupId, Index},
     session::{Lookup, RequestWindow},
@@ -38,6 +38,17 @@ pub const IDLE_ENTRIES: u64 = 1 << 20;
 /// Log entries after which an idle client's stub may be dropped, if there are many sessions. A later retry counts as a new request.
 pub const FORGOTTEN_ENTRIES: u64 = 16 * IDLE_ENTRIES;
 pub use kotoba_base::limits::CLIENTS_MAX;
+const CROWDED_SESSIONS: u64 = 1 << 19;
+
+/// The most sessions of a partition. With one partition, clients that write once each would reach the earlier limit long before any
+/// could be forgotten.
+pub(crate) const fn clients_max(level: FeatureLevel) -> u64 {
+    if level.number() < FeatureLevel::AUTOMATIC_PARTITIONS.number() {
+        2 * CROWDED_SESSIONS
+    } else {
+        CLIENTS_MAX
+    }
+}
 
 /// The interval between sweeps in entries, and the sessions that each examines.
 const SWEEP_SESSIONS: u64 = 32;
@@ -252,10 +263,11 @@ impl Sessions {
         overlay: &mut Overlay<'_>,
         request: &Request<'_>,
         index: Index,
+        level: FeatureLevel,
     ) -> Result<Admission, StoreError> {
         let client = request.client;
         if !self.open(overlay, client)? {
-            if self.counters.sessions >= CLIENTS_MAX {
+            if self.counters.sessions >= clients_max(level) {
                 return Ok(Admission::Answer(Err(GraphError::TooManyClients)));
             }
             self.create(overlay, client, request.client_id)?;
@@ -312,10 +324,11 @@ impl Sessions {
         overlay: &mut Overlay<'_>,
         copy: &SessionCopy,
         index: Index,
+        level: FeatureLevel,
     ) -> Result<bool, StoreError> {
         let (group, client) = (self.group, client_key(&copy.client_id));
         if !self.open(overlay, client)? {
-            if self.counters.sessions + 1 >= CLIENTS_MAX {
+            if self.counters.sessions + 1 >= clients_max(level) {
                 return Ok(false);
             }
             self.create(overlay, client, &copy.client_id)?;
@@ -377,7 +390,7 @@ impl Sessions {
                 .fold(index, Index::min);
         }
         let ended = (sessions.len() as u64) < SWEEP_SESSIONS;
-        let crowded = self.counters.sessions > CLIENTS_MAX / 2;
+        let crowded = self.counters.sessions > CROWDED_SESSIONS;
         let mut budget = SWEEP_OUTCOMES;
         for (client, SessionSummary { last_used, is_stub }) in sessions {
             let idle_for = |entries| last_used.0.saturating_add(entries) <= index.0;

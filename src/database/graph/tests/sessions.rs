@@ -6,7 +6,7 @@ use kotoba_store::graph_store::{Batch, GraphStore as _};
 use super::*;
 use crate::{
     read::history,
-    state::session::{CLIENTS_MAX, Counters, FORGOTTEN_ENTRIES},
+    state::session::{Counters, FORGOTTEN_ENTRIES, clients_max},
 };
 
 fn versions(bench: &Bench, cid: Cid) -> usize {
@@ -158,7 +158,7 @@ fn clients_that_never_came_back_make_room_for_new_ones() {
     }
     // As if many others had come as well.
     let mut rows = Batch::new();
-    rows.put(Counters::key(GROUP), Counters::with_sessions(CLIENTS_MAX).encode());
+    rows.put(Counters::key(GROUP), Counters::with_sessions(clients_max(bench.machine.level())).encode());
     bench.store.commit(rows).unwrap();
     bench.machine = GraphMachine::open(&bench.store, GROUP).unwrap();
     let new = request("new", 1, update_node(cid, "y", 1));
@@ -197,4 +197,14 @@ fn the_sweep_reaches_every_session_in_bounded_steps() {
     assert!(left.windows(2).all(|pair| pair[0] <= pair[1] + 32), "{left:?}");
     assert_eq!(left.last(), Some(&5), "{left:?}");
     bench.check_digest();
+}
+
+#[test]
+fn a_million_clients_that_write_once_do_not_fill_a_partition() {
+    let mut bench = Bench::at_level(kotoba_base::level::FeatureLevel::CURRENT);
+    let mut rows = Batch::new();
+    rows.put(Counters::key(GROUP), Counters::with_sessions(1 << 20).encode());
+    bench.store.commit(rows).unwrap();
+    bench.machine = GraphMachine::open(&bench.store, GROUP).unwrap();
+    assert!(bench.command(&request("new", 1, create_node("a"))).is_ok());
 }

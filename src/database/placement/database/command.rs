@@ -33,6 +33,7 @@ pub enum DatabaseCommand {
     Finish(DatabaseId, SealEpoch),
     /// Deletes a dropped database. An admin may also purge one that cannot be sealed.
     Purge(DatabaseId, SealEpoch),
+    /// Begins a copy into a stated partition count.
     Repartition(DatabaseId, NewLayout),
     Checkpoint(LayoutId, Checkpoint),
     /// Restarts a copy with a new target.
@@ -64,6 +65,7 @@ pub enum DatabaseCommand {
         options: DatabaseOptions,
         /// See [`Replacement::guard`](super::Replacement::guard).
         guard: Option<u64>,
+        is_automatic: bool,
     },
     /// Stops the writes to the target of this successor, which is online at this epoch.
     Freeze(DatabaseId, SealEpoch),
@@ -80,6 +82,16 @@ pub enum DatabaseCommand {
         id: DatabaseId,
         parent: DatabaseId,
     },
+    /// Like `Create`, for a database whose partition count is automatic.
+    CreateAutomatic {
+        name: String,
+        layout: NewLayout,
+        options: DatabaseOptions,
+    },
+    /// Makes a database's partition count automatic, or stated.
+    SetAutomatic(DatabaseId, bool),
+    /// An automatic repartitioning. It is refused while any database is being copied.
+    Split(DatabaseId, NewLayout),
 }
 
 impl DatabaseCommand {
@@ -92,6 +104,9 @@ impl DatabaseCommand {
             | Self::Supersede { .. }
             | Self::Abandon(..)
             | Self::Adopt { .. } => FeatureLevel::LINEAGE,
+            Self::CreateAutomatic { .. } | Self::SetAutomatic(..) | Self::Split(..) => {
+                FeatureLevel::AUTOMATIC_PARTITIONS
+            }
             _ => FeatureLevel::COMMIT_IDS,
         }
     }

@@ -59,6 +59,9 @@ pub struct Database {
     /// Encoded apart from the directory, so that the encoding of feature level 10 is unchanged.
     #[serde(skip)]
     pub lineage: Lineage,
+    /// No partition count is stated, so the cluster may raise it. It is encoded with the lineage.
+    #[serde(skip)]
+    pub is_automatic: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -143,6 +146,28 @@ impl Database {
 }
 
 impl Directory {
+    /// The first directory of a cluster whose default database has no stated partition count.
+    pub fn with_automatic_default() -> Self {
+        Self {
+            version: 1,
+            default: Database { is_automatic: true, ..Database::default() },
+            ..Self::default()
+        }
+    }
+
+    /// The databases whose partition count is automatic.
+    pub(crate) fn automatic(&self) -> Vec<DatabaseId> {
+        self.all().filter(|(_, database)| database.is_automatic).map(|(id, _)| id).collect()
+    }
+
+    /// Restores a decoded list. Returns false unless [`Self::automatic`] then returns exactly that.
+    pub(crate) fn restore_automatic(&mut self, ids: &[DatabaseId]) -> bool {
+        for id in ids {
+            self.get_mut(*id).into_iter().for_each(|database| database.is_automatic = true);
+        }
+        self.automatic() == ids
+    }
+
     pub const fn version(&self) -> u64 {
         self.version
     }

@@ -106,6 +106,12 @@ impl Directory {
         })
     }
 
+    /// Whether a database is being copied from a layout. A load does not count, because its client may have abandoned it.
+    fn is_copying(&self) -> bool {
+        self.all()
+            .any(|(_, database)| database.copy.as_ref().is_some_and(|copy| copy.source.layout().is_some()))
+    }
+
     fn is_current(&self, layout: LayoutId) -> bool {
         self.get(self.owner(layout))
             .is_some_and(|database| database.layout == layout && !database.is_incomplete())
@@ -122,7 +128,8 @@ impl Directory {
         let replacement =
             |id: &DatabaseId| get(id)?.lineage.replacement.filter(|it| !it.is_committed).ok_or(Outdated);
         match command {
-            DatabaseCommand::Create { name, layout, .. } => {
+            DatabaseCommand::Create { name, layout, .. }
+            | DatabaseCommand::CreateAutomatic { name, layout, .. } => {
                 check_name(name)?;
                 require(self.named(name).is_none(), NameTaken)?;
                 self.check_layout(state, layout, None)
@@ -143,7 +150,13 @@ impl Directory {
             }
             DatabaseCommand::Finish(id, epoch) => is_at(id, epoch, &[Starting, Stopping]),
             DatabaseCommand::Purge(id, epoch) => is_at(id, epoch, &[Stopping, Dropped]),
-            DatabaseCommand::Repartition(id, layout) => {
+            DatabaseCommand::Split(id, _)
+                if !get(id)?.is_automatic && !mutant!(SplitOverridesStatedCount) =>
+            {
+                Err(Outdated)
+            }
+            DatabaseCommand::Split(..) if self.is_copying() && !mutant!(SplitsRunConcurrently) => Err(Busy),
+            DatabaseCommand::Repartition(id, layout) | DatabaseCommand::Split(id, layout) => {
                 require(get(id)?.status == Online && get(id)?.copy.is_none(), Busy)?;
                 self.check_layout(state, layout, Some(get(id)?.layout))
             }
@@ -170,7 +183,9 @@ impl Directory {
                 get(&self.owner(*layout))?.retired.iter().any(|(retired, _)| retired == layout),
                 Outdated,
             ),
-            DatabaseCommand::Configure(id, _) | DatabaseCommand::Measured(id, _) => get(id).map(drop),
+            DatabaseCommand::Configure(id, _)
+            | DatabaseCommand::Measured(id, _)
+            | DatabaseCommand::SetAutomatic(id, _) => get(id).map(drop),
             DatabaseCommand::Expire(id, epoch, _) => {
                 is_at(id, epoch, &[Dropped]).and(require(get(id)?.lineage.expires.is_none(), Outdated))
             }
@@ -242,9 +257,12 @@ impl Directory {
         command: DatabaseCommand,
         level: FeatureLevel,
     ) -> Option<()> {
+        let creates_automatic = matches!(command, DatabaseCommand::CreateAutomatic { .. });
         match command {
-            DatabaseCommand::Create { name, layout, options } => {
+            DatabaseCommand::Create { name, layout, options }
+            | DatabaseCommand::CreateAutomatic { name, layout, options } => {
                 let id = self.create(state, name.clone(), &layout, options)?;
+                self.get_mut(id)?.is_automatic = creates_automatic;
                 self.names.insert(name, id);
             }
             DatabaseCommand::Drop { id, .. } if self.get(id)?.is_incomplete() => self.purge(id)?,
@@ -268,7 +286,12 @@ impl Directory {
                 }
             }
             DatabaseCommand::Purge(id, _) => self.purge(id)?,
-            DatabaseCommand::Repartition(id, layout) => self.create_layout(state, id, &layout)?,
+            DatabaseCommand::Repartition(id, layout) => {
+                self.get_mut(id)?.is_automatic = false;
+                self.create_layout(state, id, &layout)?;
+            }
+            DatabaseCommand::Split(id, layout) => self.create_layout(state, id, &layout)?,
+            DatabaseCommand::SetAutomatic(id, is_automatic) => self.get_mut(id)?.is_automatic = is_automatic,
             DatabaseCommand::Checkpoint(target, checkpoint) => {
                 self.owner_mut(target)?.copy.as_mut()?.checkpoint = checkpoint;
             }
@@ -310,10 +333,11 @@ impl Directory {
                 database.is_over_quota = database.options.quota_bytes.is_some_and(|quota| bytes > quota);
             }
             DatabaseCommand::Expire(id, _, uptime) => self.get_mut(id)?.lineage.expires = Some(uptime),
-            DatabaseCommand::Stage { target, layout, options, guard } => {
+            DatabaseCommand::Stage { target, layout, options, guard, is_automatic } => {
                 self.successor(target).map(|(earlier, _)| self.purge(earlier));
                 self.get_mut(target)?.failure = None;
                 let id = self.create(state, self.name(target).into(), &layout, options)?;
+                self.get_mut(id)?.is_automatic = is_automatic;
                 self.get_mut(id)?.lineage.replacement =
                     Some(Replacement { target, guard, is_committed: false });
             }

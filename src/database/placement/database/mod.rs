@@ -7,6 +7,7 @@
 //! | `command` | what changes that list |
 //! | `lifecycle` | its transitions, and the next step of each job |
 //! | `lineage` | which databases derive from which, and how one replaces another |
+//! | `split` | the partition count that spreads a database over the nodes |
 //! | `control` | the state machine of a database's control group |
 
 mod command;
@@ -15,6 +16,7 @@ mod directory;
 mod id;
 mod lifecycle;
 mod lineage;
+mod split;
 #[cfg(test)]
 mod tests;
 
@@ -27,3 +29,4 @@ pub use directory::{
 pub use id::{DatabaseId, GroupIdExt, LayoutId, SealEpoch};
 pub use lifecycle::{JobStep, Now};
 pub use lineage::{Lineage, Replacement};
+pub use split::{PartitionCount, oversize_count, split_count};

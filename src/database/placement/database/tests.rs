@@ -256,3 +256,26 @@ proptest! {
         prop_assert!(cluster.0.state().map.database_groups().iter().all(|group| group.replicas.len() == copies));
     }
 }
+
+#[test]
+fn only_an_automatic_database_is_split_and_only_one_at_a_time() {
+    let mut cluster = Cluster::new(5);
+    cluster.0 = cluster.0.with_directory(Directory::with_automatic_default().into());
+    let (acme, options) = (DatabaseId(1), DatabaseOptions::default());
+    let layout = cluster.layout(1, None);
+    assert!(cluster.change(DatabaseCommand::CreateAutomatic { name: "acme".into(), layout, options }));
+    assert!(cluster.change(DatabaseCommand::Finish(acme, SealEpoch::default())));
+    let target = |cluster: &Cluster, id: DatabaseId| cluster.layout(15, Some(CopySource::Own(id.home())));
+    let split = |cluster: &mut Cluster, id| cluster.change(DatabaseCommand::Split(id, target(cluster, id)));
+    let cancel = |cluster: &mut Cluster, layout| {
+        cluster.change(DatabaseCommand::Cancel(LayoutId(layout), "why".into()))
+    };
+
+    assert!(split(&mut cluster, DatabaseId::DEFAULT) && !split(&mut cluster, acme));
+    assert!(cancel(&mut cluster, 2) && split(&mut cluster, acme) && cancel(&mut cluster, 3));
+    assert!(
+        cluster.change(DatabaseCommand::Repartition(acme, target(&cluster, acme))) && cancel(&mut cluster, 4)
+    );
+    assert!(!split(&mut cluster, acme), "its count is stated");
+    assert!(cluster.change(DatabaseCommand::SetAutomatic(acme, true)) && split(&mut cluster, acme));
+}

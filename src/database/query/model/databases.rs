@@ -60,6 +60,8 @@ pub struct Options {
     pub secondaries: Option<u64>,
     pub quota_mib: Option<u64>,
     pub removes_quota: bool,
+    /// Makes the partition count automatic.
+    pub removes_partitions: bool,
     /// A branch replaces its ancestor even if that has writes which the branch lacks.
     pub discards_later_writes: bool,
 }
@@ -83,6 +85,7 @@ pub struct DatabaseInfo {
     pub branch_of: Option<String>,
     pub is_default: bool,
     pub partitions: Option<u32>,
+    pub has_automatic_partitions: Option<bool>,
     /// The nodes with replicas.
     pub nodes: Vec<String>,
     /// Only a dropped database has it.

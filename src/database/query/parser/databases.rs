@@ -125,9 +125,12 @@ impl Cursor<'_> {
                 () if options.quota_mib.is_none() && self.eat_words(&["REMOVE", "OPTION", "quotaMiB"]) => {
                     options.removes_quota = true;
                 }
+                () if options.partitions.is_none() && self.eat_words(&["REMOVE", "OPTION", "partitions"]) => {
+                    options.removes_partitions = true;
+                }
                 () => {
                     return Err(self.unsupported(
-                        "ALTER DATABASE takes SET TOPOLOGY, SET OPTION and REMOVE OPTION quotaMiB",
+                        "ALTER DATABASE takes SET TOPOLOGY, SET OPTION and REMOVE OPTION, of partitions or quotaMiB",
                     ));
                 }
             }
@@ -154,7 +157,12 @@ impl Cursor<'_> {
 
     fn database_option(&mut self, options: &mut Options) -> Result<(), Error> {
         let option = match () {
-            () if options.partitions.is_none() && self.eat_word("partitions") => &mut options.partitions,
+            () if options.partitions.is_none()
+                && !options.removes_partitions
+                && self.eat_word("partitions") =>
+            {
+                &mut options.partitions
+            }
             () if options.quota_mib.is_none() && !options.removes_quota && self.eat_word("quotaMiB") => {
                 &mut options.quota_mib
             }

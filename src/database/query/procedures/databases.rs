@@ -70,6 +70,7 @@ fn database_row(info: DatabaseInfo) -> Option<Vec<Value>> {
         branch_of,
         is_default,
         partitions,
+        has_automatic_partitions,
         nodes,
         kept_until,
     } = info;
@@ -97,6 +98,7 @@ fn database_row(info: DatabaseInfo) -> Option<Vec<Value>> {
         row.extend([number(id), number(partitions), texts(&nodes)]);
         row.push(quota_mib.map_or(Value::Null, |quota| Value::Integer(quota.cast_signed())));
         row.push(branch_of.map_or(Value::Null, |name| text(&name)));
+        row.push(has_automatic_partitions.map_or(Value::Null, Value::Boolean));
         row
     })
 }

@@ -365,7 +365,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "dbms.databases(name = null :: STRING) :: (name :: STRING, type :: STRING, access :: STRING, writer :: BOOLEAN, requestedStatus :: STRING, \
          currentStatus :: STRING, default :: BOOLEAN, home :: BOOLEAN, address :: STRING, role :: STRING, aliases :: LIST<STRING>, \
          constituents :: LIST<STRING>, statusMessage :: STRING, id :: INTEGER, partitions :: INTEGER, nodes :: LIST<STRING>, \
-         quotaMiB :: INTEGER, branchOf :: STRING)",
+         quotaMiB :: INTEGER, branchOf :: STRING, automaticPartitions :: BOOLEAN)",
         "`SHOW DATABASES`.",
         Rust(Native::Databases(databases::Listing::Databases)),
     ),

@@ -210,6 +210,12 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// About the bytes that a group's rows take, or 0 if the store does not know.
+    #[doc(hidden)]
+    fn group_bytes(&self, _group: GroupId) -> u64 {
+        0
+    }
+
     /// Deletes all rows of a group, which its next row recreates. A crash leaves all of them, none, or, unless the store
     /// documents otherwise, a part without the smallest keys.
     ///

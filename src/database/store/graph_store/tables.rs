@@ -189,6 +189,10 @@ impl GraphStore for TablesStore {
         damaged.filter_map(|(group, _)| group_of(&group)).collect()
     }
 
+    fn group_bytes(&self, group: GroupId) -> u64 {
+        self.0.group_bytes(&group.0.to_be_bytes())
+    }
+
     fn drop_group(&self, group: GroupId) -> Result<(), StoreError> {
         self.0.drop_group(&group.0.to_be_bytes());
         Ok(())

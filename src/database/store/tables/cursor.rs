@@ -60,7 +60,7 @@ impl<'v> RunCursor<'v> {
         let extent = table.extent_of(&self.index)?;
         self.blocks_read += 1;
         let block = if reads_ahead && self.blocks_read > CACHED_BLOCKS {
-            table.decode(self.files, extent.start, self.read_ahead(extent)?)?
+            table.decode(self.files, extent.clone(), self.read_ahead(extent))?
         } else {
             table.cached(self.files, extent)?
         };

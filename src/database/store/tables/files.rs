@@ -4,6 +4,7 @@ use std::{
     fs::{self, File},
     hash::BuildHasherDefault,
     io::{self, Read as _, Seek as _, SeekFrom},
+    ops::Range,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     sync::{
@@ -20,7 +21,7 @@ use quick_cache::{
     sync::{Cache, DefaultLifecycle},
 };
 
-use super::{Error, frame::Address};
+use super::{Error, frame::Address, parity::ProtectedFile};
 
 const EXTENSION: &str = "sst";
 /// Files that are kept open.
@@ -128,8 +129,30 @@ impl Files {
         })
     }
 
+    /// Repairs the bad sectors of an extent from the file's parity, as far as that is possible. Fails only if a retry may repair more.
+    #[cold]
+    pub(super) fn repair(&self, id: FileId, extent: Range<u64>) -> Result<(), Error> {
+        let path = self.path(id);
+        let repair = || {
+            let file = retry_on_fd_exhaustion(|| File::options().read(true).write(true).open(&path))?;
+            ProtectedFile::new(file)?.map_or(Ok(0), |file| file.repair(extent))
+        };
+        match repair().map_err(Error::of_io("repair a table")) {
+            Ok(0) => {}
+            Ok(sectors) => tracing::warn!(
+                "{} had bad sectors, and {sectors} were repaired from its parity; next: check the disk",
+                path.display()
+            ),
+            Err(error @ Error::Busy { .. }) => return Err(error),
+            Err(error) => tracing::warn!("{}: {error}", path.display()),
+        }
+        Ok(())
+    }
+
     /// Like [`Self::read`], with zeros for what a truncated or missing file lacks.
     pub(super) fn salvage(&self, id: FileId, offset: u64, bytes: usize) -> Result<Vec<u8>, Error> {
+        // The copy's parity would otherwise cover the bad bytes, and they could never be repaired.
+        self.repair(id, offset..offset + bytes as u64)?;
         let mut buffer = Vec::with_capacity(bytes);
         let read = File::open(self.path(id)).and_then(|mut file| {
             file.seek(SeekFrom::Start(offset))?;

@@ -1,11 +1,13 @@
 //! The manifest, which lists every group's sorted runs, and its file.
 //!
 //! Each flush and compaction writes a whole new manifest and renames it into place, so a crash leaves the old state or the new one.
+//! The file holds it twice, in separate sectors, so that one bad sector does not lose the store.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, Write as _},
+    os::unix::fs::FileExt as _,
     path::Path,
     sync::{
         Arc,
@@ -21,6 +23,7 @@ use super::{
     files::{FileId, sync_directory},
     filter::LINE_BYTES,
     key::{Family, GroupKey},
+    parity::SECTOR_BYTES,
     run::{Run, Table},
 };
 
@@ -48,6 +51,7 @@ pub(super) struct GroupRuns {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct FileUsage {
+    /// The size without the parity.
     pub(super) bytes: u64,
     /// The bytes of its tables that are still part of a run.
     pub(super) live_bytes: u64,
@@ -119,6 +123,7 @@ impl Manifest {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes =
             postcard::serialize_with_flavor(self, HEADER.to_vec()).expect("plain data always encodes");
+        bytes.resize((bytes.len() + size_of::<u64>()).next_multiple_of(SECTOR_BYTES) - size_of::<u64>(), 0);
         bytes.extend(xxh3_64(&bytes).to_le_bytes());
         bytes
     }
@@ -142,15 +147,24 @@ impl Manifest {
 
     pub(super) fn read(directory: &Path) -> Result<Self, Error> {
         let path = directory.join(FILE);
-        let bytes = fs::read(&path).map_err(Error::of_io("open"))?;
-        let cause = || format!("{} has a wrong checksum", path.display());
-        Self::decode(&bytes).ok_or_else(|| Error::Damaged { action: "open", cause: cause() })
+        let open = || File::open(&path).and_then(|file| Ok((file.metadata()?.len() / 2, file)));
+        let (half, file) = open().map_err(Error::of_io("open"))?;
+        let read_copy = |offset| {
+            let mut bytes = vec![0; half as usize];
+            file.read_exact_at(&mut bytes, offset).map_err(Error::of_io("open"))?;
+            let cause = || format!("{} has a wrong checksum", path.display());
+            Self::decode(&bytes).ok_or_else(|| Error::Damaged { action: "open", cause: cause() })
+        };
+        read_copy(0).or_else(|error| {
+            read_copy(half)
+                .inspect(|_| tracing::warn!("{error}, so its second copy is used; next: check the disk"))
+        })
     }
 
     /// Writes the next manifest, and makes the names of new files durable. The state on disk is still the old one.
     pub(super) fn prepare(&self, directory: &Path) -> io::Result<()> {
         let mut file = File::create(directory.join(NEXT_FILE))?;
-        file.write_all(&self.encode())?;
+        file.write_all(&self.encode().repeat(2))?;
         file.sync_all()?;
         sync_directory(directory)
     }

@@ -21,6 +21,7 @@ mod frame;
 mod hash_memtable;
 mod key;
 mod manifest;
+mod parity;
 mod read;
 mod rows;
 mod run;
@@ -263,6 +264,15 @@ impl Tables {
     /// Bytes on disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
         self.store.version().disk_bytes()
+    }
+
+    /// The bytes of a group's tables and memtables.
+    pub(crate) fn group_bytes(&self, key: &[u8]) -> u64 {
+        let (name, buffer) = (GroupKey::of(key), self.store.read());
+        let Some(group) = buffer.groups.get(&name) else { return 0 };
+        let runs =
+            buffer.version.runs_of(name, &group.incarnation).into_iter().flat_map(|group| group.runs());
+        runs.map(|run| run.bytes()).sum::<u64>() + (group.changed.bytes() + group.flushing.bytes()) as u64
     }
 
     /// The value of a key.

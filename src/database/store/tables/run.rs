@@ -100,10 +100,21 @@ impl Table {
         files.read(self.file, self.offset + extent.start as u64, extent.len())
     }
 
-    /// Checks and decodes the frame from an offset.
-    pub(super) fn decode(&self, files: &Files, offset: usize, frame: Bytes) -> Result<Bytes, Error> {
-        frame::decode(frame, Address { table: self.id, offset }).ok_or_else(|| {
-            let (path, offset) = (files.path(self.file), self.offset + offset as u64);
+    /// The payload of a frame, given the result of reading it. A bad frame is repaired and read again.
+    pub(super) fn decode(
+        &self,
+        files: &Files,
+        extent: Range<usize>,
+        frame: Result<Bytes, Error>,
+    ) -> Result<Bytes, Error> {
+        let address = Address { table: self.id, offset: extent.start };
+        if let Some(payload) = frame.ok().and_then(|frame| frame::decode(frame, address)) {
+            return Ok(payload);
+        }
+        let offset = self.offset + extent.start as u64;
+        files.repair(self.file, offset..offset + extent.len() as u64)?;
+        frame::decode(self.read(files, extent)?, address).ok_or_else(|| {
+            let path = files.path(self.file);
             Error::damaged(format!("{} has a wrong checksum for the block at byte {offset}", path.display()))
         })
     }
@@ -114,7 +125,7 @@ impl Table {
         if let Some(block) = files.blocks.get(&address) {
             return Ok(block);
         }
-        let block = self.decode(files, address.offset, self.read(files, extent)?)?;
+        let block = self.decode(files, extent.clone(), self.read(files, extent))?;
         files.blocks.insert(address, block.clone());
         Ok(block)
     }

@@ -205,12 +205,56 @@ fn intact_groups(tables: &Tables, all: &Map) -> usize {
     intact
 }
 
+/// A file without its parity, so that no damage to it can be repaired.
+fn tables_of(tables: &Tables, path: &Path) -> Vec<u8> {
+    let id = files::list(&tables.store.files.directory)
+        .unwrap()
+        .into_iter()
+        .find(|(_, own)| own == path)
+        .unwrap()
+        .0;
+    fs::read(path).unwrap()[..tables.store.version().manifest.files[&id].bytes as usize].to_vec()
+}
+
 #[test]
-fn damage_anywhere_in_a_file_costs_one_group_and_is_never_a_wrong_row() {
+fn any_bad_sector_of_a_file_is_repaired_by_a_read_a_merge_or_a_move() {
+    let all = numbered(0..480);
+    let uses: [fn(&Tables); 3] = [
+        |_| {},
+        |tables| {
+            (0..2).for_each(|_| flush(tables, &numbered(0..480), &Map::new()));
+            tables.merge_now();
+        },
+        |tables| {
+            flush(tables, &numbered(0..1), &Map::new());
+            assert!(scrub(tables, 1, 0));
+        },
+    ];
+    for (case, first_use) in uses.into_iter().enumerate() {
+        for sector in (case..).step_by(3) {
+            let directory = tempfile::tempdir().unwrap();
+            let tables = open(directory.path());
+            flush(&tables, &all, &Map::new());
+            let path = table_files(directory.path()).pop_first().unwrap();
+            let mut bytes = fs::read(&path).unwrap();
+            let Some(bad) = bytes.chunks_mut(parity::SECTOR_BYTES).nth(sector) else { break };
+            bad.fill(0);
+            fs::write(&path, bytes).unwrap();
+            first_use(&tables);
+            assert_eq!(path.exists(), case == 0);
+            assert_eq!(intact_groups(&tables, &all), 4, "case {case}, sector {sector}");
+        }
+    }
+}
+
+#[test]
+fn damage_beyond_repair_costs_one_group_and_is_never_a_wrong_row() {
     let (directory, all) = (tempfile::tempdir().unwrap(), numbered(0..80));
-    flush(&open(directory.path()), &all, &Map::new());
+    let tables = open(directory.path());
+    flush(&tables, &all, &Map::new());
     let path = table_files(directory.path()).pop_first().unwrap();
-    let sound = fs::read(&path).unwrap();
+    let sound = tables_of(&tables, &path);
+    drop(tables);
     let intact_with = |bytes: &[u8]| {
         fs::write(&path, bytes).unwrap();
         let tables = open(directory.path());
@@ -235,7 +279,7 @@ fn a_group_that_a_merge_finds_damaged_is_refused_until_it_is_replaced() {
     let tables = open(directory.path());
     flush(&tables, &numbered(0..80), &Map::new());
     let path = table_files(directory.path()).pop_first().unwrap();
-    let mut bytes = fs::read(&path).unwrap();
+    let mut bytes = tables_of(&tables, &path);
     bytes[0] ^= 1;
     fs::write(path, bytes).unwrap();
     [80..160, 160..240].into_iter().for_each(|rows| flush(&tables, &numbered(rows), &Map::new()));
@@ -256,17 +300,22 @@ fn a_group_that_a_merge_finds_damaged_is_refused_until_it_is_replaced() {
 }
 
 #[test]
-fn no_damage_to_the_manifest_goes_unnoticed() {
+fn the_manifest_survives_damage_to_one_copy_and_reports_damage_to_both() {
     let (directory, all) = (tempfile::tempdir().unwrap(), numbered(0..8));
     flush(&open(directory.path()), &all, &Map::new());
     let path = directory.path().join(manifest::FILE);
     let sound = fs::read(&path).unwrap();
-    let flipped = (0..sound.len()).map(|place| {
+    let (half, flipped) = (sound.len() / 2, |places: &[usize]| {
         let mut bytes = sound.clone();
-        bytes[place] ^= 1;
+        places.iter().for_each(|place| bytes[*place] ^= 1);
         bytes
     });
-    for (case, bytes) in flipped.chain([Vec::new()]).enumerate() {
+    for place in [0, half - 1, half, 2 * half - 1] {
+        fs::write(&path, flipped(&[place])).unwrap();
+        assert_eq!(scan(&open(directory.path()).view(), &ScanRange::default()).as_ref(), Ok(&all));
+    }
+    let both = (0..half).step_by(7).map(|place| flipped(&[place, half + place]));
+    for (case, bytes) in both.chain([Vec::new()]).enumerate() {
         fs::write(&path, bytes).unwrap();
         assert!(matches!(try_open(directory.path()), Err(Error::Damaged { .. })), "{case}");
     }
@@ -347,8 +396,9 @@ fn a_damaged_group_fails_only_its_own_erasure() {
     flush(&tables, &all, &Map::new());
     flush(&tables, &Map::new(), &numbered(0..4));
     // The last group's tables lose their end.
-    let file = fs::File::options().write(true).open(directory.path().join("2.sst")).unwrap();
-    file.set_len(file.metadata().unwrap().len() - 1000).unwrap();
+    let path = directory.path().join("2.sst");
+    let bytes = tables_of(&tables, &path);
+    fs::write(path, &bytes[..bytes.len() - 1000]).unwrap();
     assert!(scan_group(&tables, 3).is_err());
 
     assert!(matches!(tables.scrub(1, &|key| key[3] == 3), Err(Error::Damaged { .. })));

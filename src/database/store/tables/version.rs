@@ -10,6 +10,7 @@ use super::{
     filter::Probe,
     key::{GroupKey, family_of},
     manifest::{FileUsage, GroupRuns, Incarnation, Manifest},
+    parity,
     writer::NewFiles,
 };
 
@@ -68,7 +69,7 @@ impl Version {
     }
 
     pub(super) fn disk_bytes(&self) -> u64 {
-        self.manifest.files.values().map(|file| file.bytes).sum()
+        self.manifest.files.values().map(|file| parity::file_bytes(file.bytes)).sum()
     }
 
     /// Keeps these files on disk, but no others.

@@ -15,6 +15,7 @@ use super::{
     filter::{self, PAGE_BYTES, Probe},
     frame::{self, Address},
     key::{prefix_of, shared_bytes},
+    parity,
     run::{Run, Table},
 };
 
@@ -33,7 +34,7 @@ const INDEX_RESTART_INTERVAL: usize = 4;
 const UNCOMPRESSED_BLOCKS: u32 = 3;
 const WRITE_BYTES: usize = 256 << 10;
 
-/// Durable files with their sizes, which no manifest lists yet. They are deleted unless a version takes them.
+/// Durable files with the sizes of their tables, which no manifest lists yet. They are deleted unless a version takes them.
 pub(super) type NewFiles = BTreeMap<FileId, (Arc<FileGuard>, u64)>;
 
 /// Appends tables to a series of files.
@@ -43,6 +44,7 @@ struct Output {
     open: Option<(FileId, BufWriter<File>)>,
     /// The size of the open file.
     offset: u64,
+    parity: parity::Encoder,
 }
 
 impl Output {
@@ -63,12 +65,14 @@ impl Output {
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.offset += bytes.len() as u64;
+        self.parity.update(bytes);
         self.open.as_mut().expect("a table has begun").1.write_all(bytes)
     }
 
     fn close(&mut self) -> io::Result<()> {
-        let Some((id, file)) = self.open.take() else { return Ok(()) };
+        let Some((id, mut file)) = self.open.take() else { return Ok(()) };
         self.written.get_mut(&id).expect("an open file is listed").1 = take(&mut self.offset);
+        file.write_all(&take(&mut self.parity).finish())?;
         file.into_inner()?.sync_all()
     }
 }
@@ -99,7 +103,13 @@ fn length(bytes: usize) -> u32 {
 impl Writer {
     pub(super) fn new(files: &Arc<Files>, bloom_bits_per_row: f32) -> Self {
         Self {
-            output: Output { files: Arc::clone(files), written: NewFiles::new(), open: None, offset: 0 },
+            output: Output {
+                files: Arc::clone(files),
+                written: NewFiles::new(),
+                open: None,
+                offset: 0,
+                parity: parity::Encoder::default(),
+            },
             bloom_bits_per_row,
             run: Run::default(),
             table: Table::default(),
@@ -199,7 +209,7 @@ impl Writer {
         Ok(Some(Arc::new(Run { since, overwrites, ..take(&mut self.run) })))
     }
 
-    /// Copies a table's bytes between two runs, and returns the table at its new place. A damaged table stays as it is.
+    /// Copies a table's bytes between two runs, and returns the table at its new place. Damage beyond repair is copied.
     pub(super) fn copy(&mut self, table: &Table) -> Result<Table, Error> {
         let bytes = self.output.files.salvage(table.file, table.offset, table.bytes())?;
         let (file, offset) = self.output.begin_table().map_err(failed)?;

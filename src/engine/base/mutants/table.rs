@@ -1505,4 +1505,10 @@ mutants! {
     M496 RemovalClearsWatermarks Host Liveness
         "a member takes the log of a removed group for lost, and cannot found later groups without all others",
         "a crash during a removal, and a founder of the next group that loses its disk";
+    M497 SplitOverridesStatedCount Databases Safety
+        "the directory accepts an automatic repartitioning of a database whose partition count is stated",
+        "a count that is stated while the database is measured";
+    M498 SplitsRunConcurrently Databases Safety
+        "the directory accepts an automatic repartitioning while another copy runs",
+        "two databases that outgrow their partitions together";
 }

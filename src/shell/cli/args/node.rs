@@ -23,7 +23,7 @@ pub(crate) struct NodeArgs {
     /// The node's data directory [default: ./kotoba-data/NODE-ID].
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Partitions of a new cluster [default: 64, or those of a restored backup].
+    /// Partitions of a new cluster [default: automatic, or those of a restored backup].
     #[arg(long, value_name = "N")]
     pub(crate) partitions: Option<u32>,
     /// Replicas of each partition of a new cluster [default: 3].

@@ -26,7 +26,7 @@ pub(crate) struct ImportArgs {
     /// Writes a backup for `restore` into this empty directory, and needs no cluster: the fastest way to a new one.
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["endpoints", "database", "user", "password_file"])]
     pub(super) to_backup: Option<PathBuf>,
-    /// The partitions of that backup [default: 64].
+    /// The partitions of that backup [default: automatic].
     #[arg(long, value_name = "N", requires = "to_backup")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(PARTITIONS_MAX)))]
     pub(super) partitions: Option<u32>,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kotoba_archive::{LayoutSource, Metadata};
-use kotoba_placement::{Register, Registers};
+use kotoba_placement::Registers;
 use kotoba_rpc::error::ClusterError;
 
 use crate::manager::TransactionManager;
@@ -23,7 +23,7 @@ fn describe(manager: &TransactionManager, mut registers: Registers) -> Result<Me
     if !database.id.is_default() {
         Arc::unwrap_or_clone(manager.users.accounts()?).save_for(database.id, &mut registers);
     }
-    registers.set(Register::Settings, manager.settings().encode());
+    manager.save_settings(&mut registers);
     let (meta, directory) = manager.router.handle.shared.meta_and_directory();
     let others = || directory.iter().filter(|(id, _)| database.id.is_default() && directory.is_open(*id));
     let open_ancestor = |id| {

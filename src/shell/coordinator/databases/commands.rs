@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kotoba_base::limits::DATABASE_PARTITIONS_MAX;
+use kotoba_base::{level::FeatureLevel, limits::DATABASE_PARTITIONS_MAX};
 use kotoba_isolation::errors::failure;
 use kotoba_jobs::{Node as _, Origin};
 use kotoba_node::users::Login;
@@ -10,7 +10,7 @@ use kotoba_placement::{
     MemberRole, MetaState,
     database::{
         DEFAULT_NAME, DatabaseCommand as Step, DatabaseId, DatabaseOptions, DatabaseRefusal, Directory,
-        SYSTEM_NAME,
+        PartitionCount, SYSTEM_NAME,
     },
 };
 use kotoba_query::{
@@ -128,9 +128,14 @@ impl Databases {
         wait: Wait,
     ) -> Result<(), Failure> {
         self.check_topology(options)?;
-        let inherited =
-            source.as_ref().map_or(1, |(source, _)| source.layout().partitions.min(DATABASE_PARTITIONS_MAX));
-        let partitions = partition_count("create", name, options.partitions.unwrap_or(inherited.into()))?;
+        let partitions = match (options.partitions, &source) {
+            (Some(count), _) => PartitionCount::stated(partition_count("create", name, count)?),
+            (None, Some((source, _))) => PartitionCount {
+                count: source.layout().partitions.min(DATABASE_PARTITIONS_MAX),
+                is_automatic: source.has_automatic_partitions(),
+            },
+            (None, None) => PartitionCount::AUTOMATIC,
+        };
         let past = match &source {
             Some((source, Some(point))) => Some(
                 source.snapshot_at(source.point_in_time(point).map_err(failure)?).await.map_err(failure)?,
@@ -207,6 +212,7 @@ impl Databases {
         wait: Wait,
     ) -> Result<(), Failure> {
         self.check_topology(options)?;
+        self.alter_automatic(id, name, options).await?;
         let (directory, refused) = (self.directory(), |why| refusal("alter", name, why));
         let database = directory
             .get(id)
@@ -240,6 +246,40 @@ impl Databases {
             self.change(&configure).await.map_err(failure)?.map_err(refused)?;
         }
         if wanted.is_some() { self.wait_for_copy(id, wait).await } else { self.wait_for(id, wait).await }
+    }
+
+    /// Makes the partition count stated or automatic. That comes first, so that no automatic repartitioning begins after a stated count.
+    async fn alter_automatic(
+        self: &Arc<Self>,
+        id: DatabaseId,
+        name: &str,
+        options: Options,
+    ) -> Result<(), Failure> {
+        let (directory, refused) = (self.directory(), |why| refusal("alter", name, why));
+        let Some(database) = directory.get(id).filter(|database| database.is_open()) else { return Ok(()) };
+        let stated = match options.partitions {
+            Some(count) if database.is_automatic => Some(partition_count("alter", name, count)?),
+            None if options.removes_partitions && !database.is_automatic => None,
+            _ => return Ok(()),
+        };
+        if self.settings().level < FeatureLevel::AUTOMATIC_PARTITIONS {
+            return Err(unsupported(
+                "An automatic partition count needs feature level 11: upgrade all members.",
+            ));
+        }
+        self.change(&|_, _| Step::SetAutomatic(id, stated.is_none()))
+            .await
+            .map_err(failure)?
+            .map_err(refused)?;
+        let directory = self.directory();
+        if let Some(split) = directory.get(id).and_then(|database| database.copy.as_ref())
+            && stated.is_some_and(|count| directory.partitions(split.target) != Some(count))
+        {
+            let cancel =
+                Step::Cancel(split.target, "ALTER DATABASE has stated another partition count".into());
+            self.jobs().propose(cancel).await.map_err(failure)?;
+        }
+        self.wait_for(id, Wait::Default).await
     }
 
     /// Without a `WAIT` this takes as long as the copy does.

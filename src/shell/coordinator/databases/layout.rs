@@ -195,6 +195,18 @@ impl Layout for LayoutHandle {
         self.manager.router.routing.leads(partition.group())
     }
 
+    fn throttle(&self, partition: PartitionId, bytes: Option<u64>) -> BoxFuture<'_, ()> {
+        Box::pin(Partitions::of(&self.manager).throttle(partition, bytes))
+    }
+
+    fn applied_index(&self, partition: PartitionId) -> Option<u64> {
+        self.manager.router.routing.applied(partition.group()).map(|index| index.0)
+    }
+
+    fn stored_bytes(&self, partition: PartitionId) -> u64 {
+        self.manager.router.reads.stored_bytes(partition)
+    }
+
     fn oldest_pin(&self, partition: PartitionId) -> Result<Option<LayoutId>, ClusterError> {
         self.manager.router.reads.oldest_pin(partition)
     }

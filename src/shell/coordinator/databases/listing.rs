@@ -50,6 +50,7 @@ impl Databases {
                     .map(|parent| directory.name(parent).to_owned()),
                 is_default: id.is_default(),
                 partitions: count(database.layout),
+                has_automatic_partitions: Some(database.is_automatic),
                 nodes: BTreeSet::from_iter(places.map(|place| meta.members[&place.peer].node.0.clone()))
                     .into_iter()
                     .collect(),

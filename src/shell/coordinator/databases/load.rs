@@ -7,11 +7,14 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_graph::copy::{Entries, Record};
 use kotoba_placement::{
     PartitionId,
-    database::{ControlState, CopySource, DatabaseCommand, DatabaseId, DatabaseOptions, LayoutId},
+    database::{
+        ControlState, CopySource, DatabaseCommand, DatabaseId, DatabaseOptions, LayoutId, PartitionCount,
+    },
 };
 use kotoba_query::databases::Wait;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
+    types::settings::ClusterSettings,
     wire::errors,
 };
 
@@ -33,7 +36,10 @@ impl Databases {
             let checked = super::commands::partition_count("create", &name, partitions.into());
             checked.map_err(|failure| to_cluster_error(failure.into()))?;
             let origin = Some((source, last_index));
-            let created = self.jobs().create(&name, partitions, origin, DatabaseOptions::default()).await?;
+            let created = self
+                .jobs()
+                .create(&name, PartitionCount::stated(partitions), origin, DatabaseOptions::default())
+                .await?;
             let directory = self.directory();
             let copy = directory.named(&name).and_then(|id| directory.get(id)?.copy.as_ref());
             match (
@@ -75,13 +81,16 @@ impl Databases {
     ) -> BoxFuture<'a, Result<(), ClusterError>> {
         Box::pin(async move {
             if self.is_loading(layout).await? {
-                self.jobs()
-                    .open_copy(
-                        layout,
-                        ControlState::decode(control)
-                            .map_err(|error| errors::malformed(error.to_string()))?,
-                    )
-                    .await?;
+                let mut state =
+                    ControlState::decode(control).map_err(|error| errors::malformed(error.to_string()))?;
+                if ClusterSettings::mark_automatic_partitions(&mut state.registers, false)
+                    && self.default.router.routing.level() >= FeatureLevel::AUTOMATIC_PARTITIONS
+                {
+                    self.jobs()
+                        .propose(DatabaseCommand::SetAutomatic(self.directory().owner(layout), true))
+                        .await?;
+                }
+                self.jobs().open_copy(layout, state).await?;
             }
             let id = self.directory().owner(layout);
             self.wait_for(id, Wait::Default).await.map_err(|failure| to_cluster_error(failure.into()))?;

@@ -5,10 +5,12 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::{BoxFuture, join_all};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
-use kotoba_jobs::{CopyPhase, DirectoryEdit, Layout, Node, Origin, Pending, Settings};
+use kotoba_jobs::{
+    CopyPhase, DirectoryEdit, Layout, Node, Origin, Pending, Settings, SplitPolicy, SteadyNodes,
+};
 use kotoba_node::probe;
 use kotoba_placement::{
-    LevelCommand, MetaState,
+    GroupDescriptor, LevelCommand, MetaState,
     database::{DatabaseId, DatabaseRefusal, Directory, DirectoryChange, LayoutId, NewLayout, Now},
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -74,6 +76,11 @@ impl Node for Databases {
             keep_dropped: settings.keep_dropped(),
             default_retention: settings.default_retention(),
             has_archive: self.archive.get().is_some(),
+            split: settings.repartition_after().map(|window| SplitPolicy {
+                window,
+                bytes: settings.repartition_bytes(),
+                writes_per_second: settings.repartition_writes(),
+            }),
         }
     }
 
@@ -126,6 +133,25 @@ impl Node for Databases {
                     return Ok(Ok(()));
                 }
             }
+        })
+    }
+
+    fn steady_nodes(&self) -> Option<SteadyNodes> {
+        let (peers, shared) = (&self.default.router.peers, &self.default.router.handle.shared);
+        let (meta, absent, level) = (shared.meta(), shared.absent(), shared.level());
+        let is_steady = |peer| {
+            let has_level = if peer == shared.peer {
+                peers.offered_level() == level
+            } else {
+                peers.offers_exactly(peer, level)
+            };
+            absent.contains(&peer) || has_level && shared.health.borrow().is_fit(peer)
+        };
+        let is_settled = meta.map.groups.iter().all(GroupDescriptor::is_settled);
+        (is_settled && meta.active().all(|(peer, _)| is_steady(peer))).then(|| SteadyNodes {
+            peers: meta.voting().map(|(peer, _)| peer).filter(|peer| !absent.contains(peer)).collect(),
+            replication_factor: meta.replication_factor,
+            capacities: shared.disks.capacities(),
         })
     }
 

@@ -1,16 +1,19 @@
 //! The reads of [copies](kotoba_graph::copy), in one layout.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::ReadMode;
 use kotoba_graph::copy::{PageReply, PageRequest};
-use kotoba_node::handle::{ReadUntil, of_request};
+use kotoba_node::handle::{Command, ReadUntil, of_request};
 use kotoba_placement::PartitionId;
 use kotoba_rpc::error::ClusterError;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{backoff, manager::TransactionManager, read::remote::RemoteRequest};
+
+const THROTTLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The partitions of one layout, as copies and quotas read them.
 #[derive(Clone, Copy)]
@@ -76,6 +79,29 @@ impl<'a> Partitions<'a> {
         );
         barrier.await.map_err(|_| ClusterError::NoLeader)?.map_err(|error| of_request(error, partition))?;
         self.manager.step(true, move || reads.copy_page(partition, &request)).await?
+    }
+
+    /// See [`Layout::throttle`](kotoba_jobs::Layout::throttle).
+    pub(crate) async fn throttle(self, partition: PartitionId, bytes: Option<u64>) {
+        let router = &self.manager.router;
+        match router.leader_of(partition, 0) {
+            Some(leader) if leader == router.peer() => _ = self.throttle_here(partition, bytes).await,
+            Some(leader) if router.routing.level() >= FeatureLevel::AUTOMATIC_PARTITIONS => {
+                let request = RemoteRequest::Throttle(partition, bytes);
+                self.manager.reads.send_remote::<()>(leader, &request, THROTTLE_TIMEOUT).await;
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) async fn throttle_here(
+        self,
+        partition: PartitionId,
+        bytes: Option<u64>,
+    ) -> Result<(), ClusterError> {
+        let group = self.manager.router.checked_partition(partition.0)?.group();
+        let sent = self.manager.router.handle.send(Command::Throttle { group, bytes }).await;
+        sent.map_err(|error| of_request(error, partition))
     }
 
     pub(crate) async fn commit_indexes(self) -> Result<Vec<u64>, ClusterError> {

@@ -8,7 +8,7 @@ use kotoba_jobs::{Origin, StageRefusal, Successor};
 use kotoba_node::users::{Accounts, Change};
 use kotoba_placement::{
     Register,
-    database::{DatabaseId, DatabaseRefusal, Directory},
+    database::{DatabaseId, DatabaseRefusal, Directory, PartitionCount},
 };
 use kotoba_query::{
     Failure,
@@ -26,7 +26,7 @@ impl Databases {
     pub(crate) async fn stage(
         self: &Arc<Self>,
         target: DatabaseId,
-        partitions: u32,
+        partitions: PartitionCount,
         origin: Option<Origin>,
         options: Options,
     ) -> Result<Result<DatabaseId, DatabaseRefusal>, Failure> {

@@ -1,13 +1,13 @@
-//! Follows the directory, resumes jobs whose coordinator has died, and hibernates unused databases.
+//! Follows the directory, resumes jobs whose coordinator has died, begins automatic repartitionings, and hibernates unused databases.
 
 use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use futures_util::future::join3;
+use futures_util::future::join4;
 use kotoba_consensus::raft::GroupId;
-use kotoba_jobs::Node as _;
+use kotoba_jobs::{Node as _, Splitter};
 use kotoba_placement::database::Directory;
 use kotoba_runtime::MutexExt as _;
 use tokio::{
@@ -29,8 +29,13 @@ const UPTIME_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(crate) async fn run(databases: Weak<Databases>, mut directory: watch::Receiver<Arc<Directory>>) {
     if directory.wait_for(|directory| directory.version() > 0).await.is_ok() {
-        Box::pin(join3(follow(&databases, directory), run_timers(&databases), super::quota::run(&databases)))
-            .await;
+        Box::pin(join4(
+            follow(&databases, directory),
+            run_timers(&databases),
+            split(&databases),
+            super::quota::run(&databases),
+        ))
+        .await;
     }
 }
 
@@ -59,6 +64,15 @@ async fn run_timers(databases: &Weak<Databases>) -> Option<()> {
         }
     }
     None
+}
+
+async fn split(databases: &Weak<Databases>) -> Option<()> {
+    let mut splitter = Splitter::default();
+    loop {
+        sleep(TICK).await;
+        let databases = databases.upgrade()?;
+        unless_stopped(&databases.default, splitter.tick(&*databases)).await?;
+    }
 }
 
 impl Databases {

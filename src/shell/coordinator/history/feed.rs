@@ -80,7 +80,11 @@ impl<'a> History<'a> {
             .manager
             .reader(activity, ReadSnapshot::admitted(end, admitted, Locality::Distributed).historical());
         FeedReader {
-            feed: ChangeFeed::new(from, changed.into_iter().map(|group| self.manager.layout().group(group))),
+            feed: ChangeFeed::new(
+                from,
+                changed.into_iter().map(|group| self.manager.layout().group(group)),
+                self.manager.router.routing.level(),
+            ),
             memory: reader.core.page_memory(),
             reader,
             position: from,

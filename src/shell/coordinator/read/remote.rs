@@ -38,6 +38,8 @@ pub(crate) enum RemoteRequest {
     WarmingUp(PeerId),
     /// Returns the node's statement statistics.
     Statistics,
+    /// Limits the proposals to a partition that is being repartitioned. From feature level 11.
+    Throttle(PartitionId, Option<u64>),
 }
 
 impl TransactionManager {
@@ -63,6 +65,9 @@ impl TransactionManager {
                 Ok(Vec::new())
             }
             RemoteRequest::Statistics => Ok(encoded(&self.databases()?.statistics.list())),
+            RemoteRequest::Throttle(partition, bytes) => {
+                Partitions::of(self).throttle_here(partition, bytes).await.map(|()| Vec::new())
+            }
             RemoteRequest::Control => {
                 Ok(encoded(&self.read_own_control().await.then(|| self.database().control().encode())))
             }
@@ -85,7 +90,7 @@ impl ReadService {
             ..v1::SnapshotReadRequest::default()
         };
         let size = match remote {
-            RemoteRequest::Lock(_) => ResponseSize::Small,
+            RemoteRequest::Lock(_) | RemoteRequest::Throttle(..) => ResponseSize::Small,
             _ => ResponseSize::Any,
         };
         let answers = self.request(peer, request, size, self.window.get(), within).await;

@@ -7,7 +7,10 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_graph::snapshot::SnapshotHeader;
 use kotoba_isolation::constraints::schema_history::rewind_schema;
 use kotoba_placement::{PartitionId, Registers};
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::settings::ClusterSettings,
+};
 use kotoba_runtime::fs::{self, File};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -115,6 +118,15 @@ impl Manifest {
             self.registers().ok_or_else(|| unusable(Path::new(MANIFEST), &"its registers are damaged"))?;
         let is_known = rewind_schema(&mut registers, to)?;
         Ok((self.with(Some(to.0), &registers), is_known))
+    }
+
+    /// The same backup, for a database whose partition count is stated if `partitions` has one.
+    #[must_use]
+    pub fn with_partitions_option(self, partitions: Option<u32>) -> Self {
+        let Some(mut registers) = self.registers().filter(|_| partitions.is_some()) else { return self };
+        let (number, was_automatic) =
+            (self.number, ClusterSettings::mark_automatic_partitions(&mut registers, false));
+        if was_automatic { self.with(number, &registers) } else { self }
     }
 
     /// The snapshot that a restore gives.

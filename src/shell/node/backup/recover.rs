@@ -28,7 +28,7 @@ use kotoba_placement::{
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::database::{DatabaseRef, qualified_id, split_id},
-    types::config::StoreTuning,
+    types::{config::StoreTuning, settings::ClusterSettings},
 };
 use kotoba_storage::wal::{
     DataDirLock, Entry, EntryKind, GatherError, LogId, LogIndex, LogReader, OsDisk, RecoveredGroup, Recovery,
@@ -297,6 +297,8 @@ impl Survivors {
         }
         Accounts::decode(cluster.get(Register::Users))?.save_for(self.1, &mut own);
         own.remove_transient();
+        let is_automatic = self.directory().get(self.1).is_some_and(|database| database.is_automatic);
+        ClusterSettings::mark_automatic_partitions(&mut own, is_automatic);
         Ok(own)
     }
 

@@ -206,6 +206,8 @@ impl<'a> Backup<'a> {
         let FirstNode { id, address, data_dir, replication_factor, tuning, .. } = node;
         let level = self.level.max(node.max_feature_level).max(FeatureLevel::OLDEST_SERVED);
         let mut registers = self.registers.clone();
+        let is_automatic = ClusterSettings::mark_automatic_partitions(&mut registers, false)
+            && level >= FeatureLevel::AUTOMATIC_PARTITIONS;
         let mut settings = ClusterSettings::decode(registers.get(Register::Settings));
         settings.add_ancestor(split_id(&inheritance.ancestor).0);
         registers.set(Register::Settings, settings.encode());
@@ -215,17 +217,20 @@ impl<'a> Backup<'a> {
         let membership = identity.found(Genesis {
             members: vec![member],
             partition_count: self.partition_count(),
+            has_automatic_partitions: is_automatic,
             replication_factor: replication_factor.unwrap_or(self.manifest.replication_factor),
             level: Genesis::level_for(level),
         })?;
-        Identity::mark(data_dir, FeatureLevel::CURRENT)?;
+        Identity::mark(data_dir, FeatureLevel::TABLES_2)?;
         let store = open_store()?;
         let options =
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
         let (mut writer, _) = WalWriter::open(OsDisk::open(&data_dir.join("wal"))?, options)?;
         let catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
         let last_timestamp = self.last_timestamp().max(inheritance.timestamp);
-        let first = MetaGroup::new(membership.first_state()?.into_state(), level)
+        let founded = membership.first_state()?;
+        let first = MetaGroup::new(founded.state().clone(), level)
+            .with_directory(founded.directory())
             .with(last_timestamp, registers)
             .with_anchors(&inheritance.anchors);
         first_state::begin(&store, &mut writer, membership, &first, |store, partition| {

@@ -25,6 +25,8 @@ pub struct Plan {
     expected: BTreeMap<String, NodeId>,
     /// The partition count of a new cluster.
     pub(crate) partition_count: u32,
+    /// No count was stated. If all founders say so, the cluster begins with one partition instead.
+    pub has_automatic_partitions: bool,
     /// The replication factor of a new cluster.
     pub(crate) replication_factor: u32,
     /// The highest feature level that the node offers.
@@ -54,6 +56,7 @@ impl Plan {
             peers,
             expected: BTreeMap::new(),
             partition_count,
+            has_automatic_partitions: false,
             replication_factor,
             level: FeatureLevel::CURRENT,
             is_tie_breaker: false,
@@ -216,7 +219,10 @@ pub(crate) fn decide(own: &LocalNode, plan: &Plan, answers: &BTreeMap<String, An
         }
     }
     let level = Genesis::level_for(hellos().map(|hello| hello.level).fold(plan.level, Ord::min));
-    if reasons.is_empty() { found(plan, members, level) } else { Decision::Wait(reasons) }
+    let is_automatic = plan.has_automatic_partitions
+        && level >= FeatureLevel::AUTOMATIC_PARTITIONS
+        && hellos().all(|hello| hello.has_automatic_partitions);
+    if reasons.is_empty() { found(plan, members, level, is_automatic) } else { Decision::Wait(reasons) }
 }
 
 /// Adopts an existing cluster if this directory is one of its first members, and otherwise joins it.
@@ -269,7 +275,10 @@ fn accept(
         ));
     }
     if hello.partition_count != plan.partition_count {
-        let (theirs, ours) = (hello.partition_count, plan.partition_count);
+        let text =
+            |count: u32, is_automatic| if is_automatic { "automatic".to_owned() } else { count.to_string() };
+        let theirs = text(hello.partition_count, hello.has_automatic_partitions);
+        let ours = text(plan.partition_count, plan.has_automatic_partitions);
         return differs(format!(
             "node {node} at {address} was started with {theirs} partitions, this node with {ours}"
         ));
@@ -283,11 +292,12 @@ fn accept(
     Ok(GenesisMember { node_id: node.clone(), address: address.to_owned(), incarnation: hello.incarnation })
 }
 
-fn found(plan: &Plan, mut members: Vec<GenesisMember>, level: FeatureLevel) -> Decision {
+fn found(plan: &Plan, mut members: Vec<GenesisMember>, level: FeatureLevel, is_automatic: bool) -> Decision {
     members.sort_unstable();
     let genesis = Genesis {
         members,
-        partition_count: plan.partition_count,
+        partition_count: if is_automatic { 1 } else { plan.partition_count },
+        has_automatic_partitions: is_automatic,
         replication_factor: plan.replication_factor,
         level,
     };

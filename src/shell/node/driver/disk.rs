@@ -38,6 +38,8 @@ impl<V: Send + 'static> Driver<V> {
             + stored_bytes / TABLES_PER_SPARE;
         let own = Capacity { stored_bytes, spare_bytes: beyond_reserve.saturating_sub(needed), is_full };
         self.peers.report_capacity(own);
+        // The log is part of the used space, so it never takes more than half of what would be free without it.
+        self.housekeeping.lag_bytes_max = self.settings.keep_bytes.min(stored_bytes).min(own.spare_bytes);
         let mut capacities = Capacities(self.peers.capacities());
         capacities.0.insert(self.shared.peer, own);
         let silent = self.shared.health.borrow().silent.clone();

@@ -21,9 +21,12 @@ use crate::{
     state::applier::Job,
 };
 
-/// The log may grow to this multiple of its budget while responsive followers receive a snapshot, because the entries after the snapshot
-/// must be kept for them.
-const BUDGETS_MAX: u64 = 4;
+/// The log may grow by so many further budgets while responsive followers receive a snapshot, because the entries after the snapshot must
+/// be kept for them.
+const CATCH_UP_BUDGETS: u64 = 3;
+
+/// A group may keep this much for a lagging follower even if its snapshot is smaller.
+const KEEP_BYTES_MIN: u64 = 4 << 20;
 
 /// The store's durable indexes are checked after this many WAL bytes. Segments that are freed soon are recycled, whereas new ones must be
 /// zero-filled.
@@ -48,6 +51,8 @@ pub(super) struct Schedule {
     /// Acknowledged entries that followers have lost since this node started.
     lost_entries: u64,
     lags: LagTracker,
+    /// How long the log may grow for lagging followers, beyond its budget.
+    pub(super) lag_bytes_max: u64,
     /// Until then the logs keep nothing for followers, because they hold erased data.
     pub(super) purges_until: Option<Instant>,
     /// Groups whose next compaction keeps nothing for followers, because an entry is unreadable.
@@ -156,17 +161,27 @@ impl<V: Send + 'static> Driver<V> {
         self.segments() >= self.settings.segments_max
     }
 
-    /// Whether the log must be compacted even if followers then need another snapshot.
-    fn log_must_shrink(&self) -> bool {
-        self.shared.disk_full.load(Relaxed) || self.segments() >= self.settings.segments_max * BUDGETS_MAX
+    /// The length from which the log keeps nothing for lagging followers. Below the size of the tables, its entries cost a follower less
+    /// than snapshots would.
+    fn lag_segments_max(&self) -> u64 {
+        self.settings.segments_max.max(self.housekeeping.lag_bytes_max / self.settings.segment_bytes)
     }
 
-    /// How much the log may still grow for followers, once half of its limit is used. It falls with the square of the space left, so that
-    /// the space lasts.
+    fn catch_up_segments_max(&self) -> u64 {
+        self.lag_segments_max() + self.settings.segments_max * CATCH_UP_BUDGETS
+    }
+
+    /// Whether the log must be compacted even if followers then need another snapshot.
+    fn log_must_shrink(&self) -> bool {
+        self.shared.disk_full.load(Relaxed) || self.segments() >= self.catch_up_segments_max()
+    }
+
+    /// How much the log may still grow for followers, once it is within two budgets of its limit. It falls with the square of the space
+    /// left, so that the space lasts.
     pub(super) fn scarce_log_bytes(&self) -> Option<u64> {
-        let most = self.settings.segments_max * BUDGETS_MAX;
-        let left = most.saturating_sub(self.segments());
-        (1..=most / 2).contains(&left).then(|| left * self.settings.segment_bytes / (most / 2) * left)
+        let (left, scarce) =
+            (self.catch_up_segments_max().saturating_sub(self.segments()), 2 * self.settings.segments_max);
+        (1..=scarce).contains(&left).then(|| left * self.settings.segment_bytes / scarce * left)
     }
 
     fn segments(&self) -> u64 {
@@ -174,29 +189,34 @@ impl<V: Send + 'static> Driver<V> {
         metrics.newest_segment.load(Relaxed) - metrics.oldest_segment.load(Relaxed)
     }
 
-    /// Compacts the logs up to the store's durable indexes.
-    pub(super) fn compact(&mut self, reached: &[(GroupId, Index)]) {
+    /// Compacts the logs up to the store's durable indexes, each of which comes with its group's size.
+    pub(super) fn compact(&mut self, reached: &[(GroupId, Index, u64)]) {
         if mutant!(EmptyRoundStopsCompaction) && reached.is_empty() {
             return;
         }
         self.housekeeping.persisting = false;
         // Entries that a follower still needs may pin the oldest segment. It then gets a snapshot instead.
         let is_scrubbing = self.housekeeping.purges_until.is_some_and(|until| Instant::now() < until);
-        let keep_bytes = if self.log_is_long() || is_scrubbing { 0 } else { self.settings.keep_bytes };
+        let keep_bytes = if self.segments() >= self.lag_segments_max() || is_scrubbing {
+            0
+        } else {
+            self.settings.keep_bytes
+        };
         let most_bytes = if self.log_must_shrink() || is_scrubbing { 0 } else { u64::MAX };
         // Witnesses have no state to flush. Without this, idle ones would pin old segments for ever.
         let witnesses =
             self.replicas.node().groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
-        let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();
+        let witnessed: Vec<_> =
+            witnesses.map(|(group, replica)| (group, replica.status().commit, 0)).collect();
         let unreadable = std::mem::take(&mut self.housekeeping.unreadable);
-        for &(group, index) in reached.iter().chain(&witnessed) {
+        for &(group, index, group_bytes) in reached.iter().chain(&witnessed) {
             if self.suspended.contains_key(&group) {
                 continue;
             }
             let keep_bytes = match () {
                 () if unreadable.contains(&group) => 0,
                 () if self.is_catching_up(group, index) => most_bytes,
-                () => keep_bytes,
+                () => keep_bytes.min(group_bytes.max(KEEP_BYTES_MIN)),
             };
             if let Some(input) =
                 self.replicas.compact(group, index, Retention { entries: 0, keep_bytes, most_bytes })

@@ -9,6 +9,7 @@ mod apply;
 mod catch_up;
 mod clock;
 mod commits;
+mod copy_throttle;
 mod directives;
 mod disk;
 mod evacuation;
@@ -197,6 +198,7 @@ pub(crate) struct Driver<V> {
     founding: founding::Founding,
     suspended: BTreeMap<GroupId, state_repair::Repair>,
     catch_ups: catch_up::CatchUps,
+    copy_throttle: copy_throttle::CopyThrottle,
     meta: Arc<MetaState>,
     housekeeping: housekeeping::Schedule,
     moves: members::Moves,
@@ -222,6 +224,7 @@ impl<V: Send + 'static> Driver<V> {
         let driver = Self {
             suspended: suspended.map(|(group, _)| (*group, state_repair::Repair::Fetching)).collect(),
             catch_ups: catch_up::CatchUps::default(),
+            copy_throttle: copy_throttle::CopyThrottle::default(),
             replicas: parts.replicas,
             clock: parts.clock,
             now: parts.clock.now(),
@@ -438,6 +441,7 @@ impl<V: Send + 'static> Driver<V> {
                 }
             }
             Command::PeerClosed(peer) => self.step(NodeInput::PeerClosed(peer)),
+            Command::Throttle { group, bytes } => self.copy_throttle.set(self.now.monotonic, group, bytes),
             Command::HealthChanged => self.evacuate_if_unfit(),
             Command::Status(layout, reply) => _ = reply.send(self.status(&layout)),
             Command::HasLeftovers(reply) => _ = reply.send(self.has_leftovers()),

@@ -96,7 +96,10 @@ impl<V: Send + 'static> Driver<V> {
         if let Some(fault) = state.fault() {
             return responder.answer(Err(RequestError::Faulted(fault.clone())));
         }
-        if self.replicas.backlog(group) > BACKLOG_MAX || !self.catch_ups.admits(group, entry.len() as u64) {
+        if self.replicas.backlog(group) > BACKLOG_MAX
+            || !self.catch_ups.admits(group, entry.len() as u64)
+            || !self.copy_throttle.admits(self.now.monotonic, group, &entry)
+        {
             let busy = RequestError::Refused(Refusal::Busy(BusyReason::UncommittedBytes));
             return responder.answer(Err(busy));
         }

@@ -91,6 +91,8 @@ pub enum Command {
     /// Transfer a group's leadership to this replica, or to the best candidate. Replies when the transfer ends, within an election timeout
     /// and a heartbeat.
     Transfer { group: GroupId, to: Option<ReplicaId>, reply: oneshot::Sender<TransferResult> },
+    /// Limit a group's proposals to about so many bytes, until the next such command or for a few seconds. `None` ends the limit.
+    Throttle { group: GroupId, bytes: Option<u64> },
     /// Frames from a peer's stream.
     Frame { peer: PeerId, frame: InboundFrame },
     /// Membership reports from group leaders, for the meta group's leader.
@@ -130,6 +132,7 @@ impl Command {
             | Self::WaitApplied { group, .. }
             | Self::LeaderTimestamp { group, .. }
             | Self::Transfer { group, .. }
+            | Self::Throttle { group, .. }
             | Self::Consensus { group, .. }
             | Self::ImportState { group, .. }
             | Self::TakeOutOfService { group, .. } => map(group),

@@ -72,6 +72,12 @@ impl LocalHello {
         self.0.write_locked().has_election_delay = true;
     }
 
+    /// Advertises that no partition count was stated, unless the node has a cluster.
+    pub fn set_automatic_partitions(&self) {
+        let mut hello = self.0.write_locked();
+        hello.has_automatic_partitions |= hello.cluster_id.is_empty();
+    }
+
     /// Advertises support for feature levels up to this one.
     pub fn offer(&self, level: FeatureLevel) {
         self.0.write_locked().feature_level = level.number();
@@ -127,6 +133,7 @@ fn set_membership(hello: &mut v1::Hello, identity: &Identity) {
     hello.cluster_id = membership.cluster_id.to_string();
     hello.peer = membership.peer.0;
     hello.partition_count = genesis.partition_count;
+    hello.has_automatic_partitions = genesis.has_automatic_partitions;
     hello.replication_factor = genesis.replication_factor;
     hello.founding_level = genesis.level.number();
     hello.genesis = genesis.members.iter().map(member_to_wire).collect();
@@ -152,6 +159,8 @@ pub struct PeerHello {
     pub(crate) addresses: Vec<String>,
     /// Its configured partition count, or its cluster's.
     pub(crate) partition_count: u32,
+    /// It has no stated partition count, or its cluster was founded without one.
+    pub(crate) has_automatic_partitions: bool,
     /// Its configured replication factor, or its cluster's.
     pub(crate) replication_factor: u32,
     /// The highest feature level that both it and this node support.
@@ -224,6 +233,7 @@ impl PeerHello {
                 let genesis = Genesis {
                     members: hello.genesis.into_iter().map(member_from_wire).collect::<Result<_, _>>()?,
                     partition_count: hello.partition_count,
+                    has_automatic_partitions: hello.has_automatic_partitions,
                     replication_factor: hello.replication_factor,
                     level: hello.founding_level.max(1).try_into().map_err(HelloError::Level)?,
                 };
@@ -236,6 +246,7 @@ impl PeerHello {
             incarnation,
             addresses: hello.peers,
             partition_count: hello.partition_count,
+            has_automatic_partitions: hello.has_automatic_partitions,
             replication_factor: hello.replication_factor,
             level: FeatureLevel::common(hello.feature_level),
             data_dir_format: hello.data_dir_format,

@@ -616,6 +616,12 @@ impl Peers {
         Some(FeatureLevel::common(member.level.load(Ordering::Relaxed)))
     }
 
+    /// Whether a peer is connected and advertises exactly this level, which may be lower than the highest that a later release has.
+    pub fn offers_exactly(&self, peer: PeerId, level: FeatureLevel) -> bool {
+        let member = self.member_of(peer).filter(|member| member.queue.is_connected());
+        member.is_some_and(|member| member.level.load(Ordering::Relaxed) == level.number())
+    }
+
     /// A node's advertised Bolt address. This includes the local node and former members.
     pub fn bolt_address(&self, peer: PeerId) -> Option<String> {
         let address = if peer == self.0.config.own {

@@ -115,7 +115,13 @@ async fn nodes(dir: &TempDir, count: usize) -> (Vec<Node>, Vec<PeerRecord>) {
             incarnation: member.incarnation,
         })
         .collect();
-    let genesis = Genesis { members, partition_count: 2, replication_factor: 3, level: FeatureLevel::FIRST };
+    let genesis = Genesis {
+        members,
+        partition_count: 2,
+        has_automatic_partitions: false,
+        replication_factor: 3,
+        level: FeatureLevel::FIRST,
+    };
     let nodes = begun.into_iter().map(|begun| node(begun, genesis.clone())).collect();
     (nodes, records)
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::limits::{QUEUED_BYTES_MAX, QUEUED_WRITES_MAX};
+use kotoba_base::limits::{QUEUED_BYTES_MAX, QUEUED_WRITES_MAX, SESSION_OUTCOMES_MAX};
 use kotoba_consensus::raft::{GroupId, Index, Position, SnapshotMeta, Term};
 use kotoba_graph::{Cid, Command, Execute, GraphOperation, RoutingKey, commit::Preamble, routing_key};
 use kotoba_placement::PartitionId;
@@ -46,6 +46,8 @@ pub struct Pace {
 
 /// The client id and request id by which a partition deduplicates a write.
 type RequestKey = (String, u64);
+
+type WindowKey = (String, Option<PartitionId>);
 
 /// The result of enqueuing a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +131,9 @@ pub(super) struct Ledger {
     /// For each entity, the writes that touch it. Only the first may be sent.
     entity_queues: BTreeMap<Cid, VecDeque<u64>>,
     lanes: BTreeMap<LaneKey, Lane>,
+    /// For each session and partition: its oldest undelivered write, and all later ones. The partition would forget the place of the
+    /// first among a session's requests once it has a whole window of later outcomes.
+    windows: BTreeMap<WindowKey, VecDeque<u64>>,
     /// The undelivered writes.
     waiting: BTreeSet<u64>,
     refused: usize,
@@ -169,6 +174,7 @@ impl Ledger {
             keys: BTreeMap::new(),
             entity_queues: BTreeMap::new(),
             lanes: BTreeMap::new(),
+            windows: BTreeMap::new(),
             waiting: BTreeSet::new(),
             refused: 0,
             bytes: 0,
@@ -256,7 +262,23 @@ impl Ledger {
                 format!("the queue of this node is full: {waiting} writes wait, {refused} were refused");
             return Err(ClusterError::new(ErrorCode::Busy, what));
         }
+        if self.trim_window(&(key.0, lane_key.partition)) >= SESSION_OUTCOMES_MAX {
+            let what =
+                "too many queued writes of this client have overtaken an earlier one, which still waits";
+            return Err(ClusterError::new(ErrorCode::Busy, what));
+        }
         Ok(Taken::New(self.accept(command, write, lane_key, now)))
+    }
+
+    /// Drops the settled writes from the start of a window, and returns its length.
+    fn trim_window(&mut self, key: &WindowKey) -> usize {
+        let Some(window) = self.windows.get_mut(key) else { return 0 };
+        while window.pop_front_if(|number| !self.waiting.contains(number)).is_some() {}
+        let length = window.len();
+        if length == 0 {
+            self.windows.remove(key);
+        }
+        length
     }
 
     fn accept(&mut self, command: Bytes, write: &Write, lane_key: LaneKey, now: Instant) -> u64 {
@@ -281,6 +303,7 @@ impl Ledger {
         }
         let key = key_of(write);
         self.keys.insert(key.clone(), number);
+        self.windows.entry((key.0.clone(), lane_key.partition)).or_default().push_back(number);
         self.bytes += command.len();
         let item = Item { command, key, lane_key, entities, index, since, state: State::Writing };
         self.items.insert(number, item);
@@ -418,6 +441,7 @@ impl Ledger {
             }
             self.bytes -= item.command.len();
             self.refused -= usize::from(matches!(item.state, State::Refused(_)));
+            self.trim_window(&(item.key.0, item.lane_key.partition));
         }
     }
 

@@ -111,7 +111,9 @@ impl Router {
 
     /// The partition where a client expects an entity. After a repartitioning that may be one of any layout, so it is ignored.
     pub fn hinted_partition(&self, hint: Option<u32>) -> Result<Option<PartitionId>, ClusterError> {
-        hint.filter(|_| self.handle.layout.is_home() && self.handle.layout.is_serving())
+        let layout = &self.handle.layout;
+        // One partition needs no hint, so even a wrong one is accepted.
+        hint.filter(|_| layout.is_home() && layout.is_serving() && layout.partitions > 1)
             .map(|hint| self.checked_partition(hint))
             .transpose()
     }

@@ -32,6 +32,9 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     /// See [`read_page`](kotoba_graph::copy::read_page).
     fn copy_page(&self, partition: PartitionId, request: &PageRequest) -> Result<PageReply, ClusterError>;
 
+    /// About the bytes that a partition's rows take.
+    fn stored_bytes(&self, partition: PartitionId) -> u64;
+
     /// The oldest copy that has pinned a partition.
     fn oldest_pin(&self, partition: PartitionId) -> Result<Option<LayoutId>, ClusterError>;
 

@@ -79,6 +79,10 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.with_view(partition, |view| copy::read_page(view, self.group(partition), request))
     }
 
+    fn stored_bytes(&self, partition: PartitionId) -> u64 {
+        self.store.group_bytes(self.group(partition))
+    }
+
     fn oldest_pin(&self, partition: PartitionId) -> Result<Option<LayoutId>, ClusterError> {
         self.with_view(partition, |view| copy::oldest_pin(view, self.group(partition)))
     }

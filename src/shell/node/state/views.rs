@@ -41,6 +41,7 @@ pub(crate) struct KeptViews<V>(Mutex<Vec<Kept<V>>>);
 struct Kept<V> {
     group: GroupId,
     index: Index,
+    /// When it was last used.
     since: Instant,
     view: Arc<View<V>>,
 }
@@ -59,27 +60,29 @@ impl<V> Default for KeptViews<V> {
 impl<V> KeptViews<V> {
     /// Keeps the state of a group at `index`.
     pub(crate) fn keep(&self, group: GroupId, index: Index, view: V) {
+        self.expire();
         let mut kept = self.0.locked();
-        let now = Instant::now();
-        kept.retain(|kept| now.duration_since(kept.since) < VERIFY_VIEW_LIFETIME);
         if kept.len() >= VIEWS_MAX {
             kept.remove(0);
         }
-        kept.push(Kept { group, index, since: now, view: Arc::new(View { group, view }) });
+        kept.push(Kept { group, index, since: Instant::now(), view: Arc::new(View { group, view }) });
     }
 
     /// Drops expired views, even while no verification runs.
     pub(crate) fn expire(&self) {
         let now = Instant::now();
         let mut kept = self.0.locked();
+        // The digest of a large partition takes longer than a view's lifetime.
+        kept.iter_mut().filter(|kept| Arc::strong_count(&kept.view) > 1).for_each(|kept| kept.since = now);
         kept.retain(|kept| now.duration_since(kept.since) < VERIFY_VIEW_LIFETIME);
     }
 }
 
 impl<V: ReadView + Send + Sync + 'static> VerifyViews for KeptViews<V> {
     fn view(&self, group: GroupId, index: Index) -> Option<Arc<dyn VerifyView>> {
-        let kept = self.0.locked();
-        let found = kept.iter().find(|kept| kept.group == group && kept.index == index)?;
+        let mut kept = self.0.locked();
+        let found = kept.iter_mut().find(|kept| kept.group == group && kept.index == index)?;
+        found.since = Instant::now();
         Some(Arc::clone(&found.view) as Arc<dyn VerifyView>)
     }
 }

@@ -55,6 +55,10 @@ impl LocalReads for MockStore {
         unreachable!("the tests copy nothing")
     }
 
+    fn stored_bytes(&self, _: PartitionId) -> u64 {
+        0
+    }
+
     fn oldest_pin(&self, _: PartitionId) -> Result<Option<LayoutId>, ClusterError> {
         Ok(None)
     }

@@ -37,13 +37,14 @@ pub struct ClusterConfig {
     pub nodes: HashMap<NodeId, NodeInfo>,
     /// The target number of replicas per partition, capped by the number of nodes.
     pub replication_factor: usize,
-    /// The number of partitions that the cluster is founded with. `ALTER DATABASE` changes it later.
+    /// The number of partitions that the cluster is founded with. `ALTER DATABASE` changes it later. The default, 0, is automatic: the
+    /// cluster begins with one partition, and repartitions when more nodes can share a large or busy database.
     pub partition_count: usize,
 }
 
 impl Default for ClusterConfig {
     fn default() -> Self {
-        Self { nodes: HashMap::new(), replication_factor: 3, partition_count: 64 }
+        Self { nodes: HashMap::new(), replication_factor: 3, partition_count: 0 }
     }
 }
 
@@ -53,7 +54,7 @@ impl ClusterConfig {
     /// # Errors
     /// The first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
-        within("partition_count", self.partition_count, 1, PARTITIONS_MAX as usize)?;
+        within("partition_count", self.partition_count, 0, PARTITIONS_MAX as usize)?;
         within("replication_factor", self.replication_factor, 1, REPLICATION_FACTOR_MAX as usize)?;
         for (id, info) in &self.nodes {
             if !id.is_valid() {
@@ -215,8 +216,8 @@ pub struct RaftTuning {
     /// Added to this node's election timeout, and at most `election_timeout` (0). Use it for a node that is slow or far from the clients:
     /// it leads only if no other node can, and others take over once the cluster has been quiet for a while.
     pub election_delay: Duration,
-    /// Payload bytes of applied entries that are kept for followers that lag, per group (4 MiB).
-    /// One that lags further receives a snapshot.
+    /// The most payload bytes of applied entries that a group keeps for a follower that lags (1 GiB). A group keeps no more than its own
+    /// size, or 4 MiB if it is smaller, because a snapshot is then cheaper.
     pub keep_bytes: u64,
     /// With lease reads, how long followers promise not to elect another leader (250 ms). Failover takes at most that much longer. Zero:
     /// lease reads are confirmed like other reads.
@@ -232,7 +233,7 @@ impl Default for RaftTuning {
             election_timeout: Duration::from_millis(500),
             hibernation: Duration::from_secs(10),
             election_delay: Duration::ZERO,
-            keep_bytes: 4 << 20,
+            keep_bytes: 1 << 30,
             lease_promise: Duration::from_millis(250),
             clock_drift_ppm: 100_000,
         }

@@ -4,7 +4,7 @@ use crate::types::NodeRole;
 #[test]
 fn defaults_are_the_specification_s_and_can_work() {
     let cluster = ClusterConfig::default();
-    assert_eq!((cluster.nodes.len(), cluster.replication_factor, cluster.partition_count), (0, 3, 64));
+    assert_eq!((cluster.nodes.len(), cluster.replication_factor, cluster.partition_count), (0, 3, 0));
     assert_eq!(cluster.check(), Ok(()));
 
     let membership = MembershipConfig {
@@ -45,7 +45,6 @@ fn an_invalid_cluster_config_names_the_setting() {
     };
     let default = ClusterConfig::default;
     let cases = [
-        ("partition_count", ClusterConfig { partition_count: 0, ..default() }),
         ("partition_count", ClusterConfig { partition_count: usize::MAX, ..default() }),
         ("replication_factor", ClusterConfig { replication_factor: 0, ..default() }),
         ("replication_factor", ClusterConfig { replication_factor: 16, ..default() }),

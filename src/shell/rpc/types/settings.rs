@@ -3,21 +3,26 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use kotoba_error::{ClusterError, ErrorCode};
-use kotoba_placement::absence;
+use kotoba_placement::{Register, Registers, absence};
 
 const DEFAULT_RETENTION: &str = "default_retention";
 const EDITION: &str = "edition";
 const KEEP_DROPPED: &str = "keep_dropped_databases";
 const DEFER_UNIQUENESS: &str = "bolt_defer_uniqueness";
 const REBUILD_AFTER: &str = "rebuild_after";
+const REPARTITION_AFTER: &str = "repartition_after";
+const REPARTITION_MIB: &str = "repartition_above_mib";
+const REPARTITION_WRITES: &str = "repartition_above_writes";
 const REPLAY: &str = "replay_transactions";
 const SKIP_UNCHANGED: &str = "skip_unchanged_writes";
 /// The ids of the clusters whose backups this one descends from. Admins cannot change it.
 const RESTORED_FROM: &str = "restored_from";
 const ANCESTORS_MAX: usize = 16;
+/// Only in a backup: the saved database had no stated partition count.
+const AUTOMATIC_PARTITIONS: &str = "automatic_partitions";
 
 /// The names of the settings, and their defaults.
-pub const SETTINGS: [(&str, &str); 7] = [
+pub const SETTINGS: [(&str, &str); 10] = [
     (DEFER_UNIQUENESS, "false"),
     (REBUILD_AFTER, "5m"),
     (REPLAY, "true"),
@@ -25,6 +30,9 @@ pub const SETTINGS: [(&str, &str); 7] = [
     (KEEP_DROPPED, "24h"),
     (EDITION, "community"),
     (DEFAULT_RETENTION, "forever"),
+    (REPARTITION_AFTER, "30s"),
+    (REPARTITION_MIB, "256"),
+    (REPARTITION_WRITES, "5000"),
 ];
 
 /// A node's value of a cluster setting.
@@ -96,6 +104,20 @@ impl ClusterSettings {
             {
                 return Ok(_ = self.0.insert(name.into(), value.into()));
             }
+            (REPARTITION_AFTER, Some(value))
+                if value == "off"
+                    || !value.contains('\n')
+                        && humantime::parse_duration(value).is_ok_and(|it| it.as_secs() > 0) =>
+            {
+                return Ok(_ = self.0.insert(name.into(), value.into()));
+            }
+            (REPARTITION_MIB | REPARTITION_WRITES, Some(value)) if value.parse::<u64>().is_ok() => {
+                return Ok(_ = self.0.insert(name.into(), value.into()));
+            }
+            (REPARTITION_AFTER, _) => {
+                format!("{name} is a time of at least a second, such as '30s', or 'off'")
+            }
+            (REPARTITION_MIB | REPARTITION_WRITES, _) => format!("{name} is a whole number from 0"),
             (DEFAULT_RETENTION, _) => {
                 format!("{name} is a time of at least a second, such as '30d', or 'forever'")
             }
@@ -140,6 +162,32 @@ impl ClusterSettings {
     /// How long a new database keeps its history. `None`: for ever.
     pub fn default_retention(&self) -> Option<Duration> {
         humantime::parse_duration(self.get(DEFAULT_RETENTION)).ok()
+    }
+
+    /// How long a cluster must be unchanged before it repartitions a database on its own. `None`: it never does.
+    pub fn repartition_after(&self) -> Option<Duration> {
+        humantime::parse_duration(self.get(REPARTITION_AFTER)).ok()
+    }
+
+    /// The size above which a database is repartitioned.
+    pub fn repartition_bytes(&self) -> u64 {
+        self.get(REPARTITION_MIB).parse().map_or(u64::MAX, |mib: u64| mib.saturating_mul(1 << 20))
+    }
+
+    /// The writes per second above which a database is repartitioned.
+    pub fn repartition_writes(&self) -> u64 {
+        self.get(REPARTITION_WRITES).parse().unwrap_or(u64::MAX)
+    }
+
+    /// Records in a backup's registers whether its partition count is automatic. Returns what they said before.
+    pub fn mark_automatic_partitions(registers: &mut Registers, is_automatic: bool) -> bool {
+        let mut settings = Self::decode(registers.get(Register::Settings));
+        let was_automatic = settings.0.remove(AUTOMATIC_PARTITIONS).is_some();
+        if is_automatic != was_automatic {
+            settings.0.extend(is_automatic.then(|| (AUTOMATIC_PARTITIONS.into(), "true".into())));
+            registers.set(Register::Settings, settings.encode());
+        }
+        was_automatic
     }
 
     /// The edition that `dbms.components()` reports.

@@ -241,7 +241,8 @@ impl KotobaClusterBuilder {
         self.limits.check()?;
         let tls = self.tls.as_ref().map(Tls::load).transpose()?;
         let network = ClusterNetwork::new(Arc::new(Channels::new(tls, self.tuning.network.clone())));
-        let partition_count = u32::try_from(self.config.partition_count).ok().and_then(NonZeroU32::new);
+        let partition_count =
+            u32::try_from(self.config.partition_count.max(1)).ok().and_then(NonZeroU32::new);
         let partition_count = partition_count.expect("the configuration was checked");
         let partitioning = PartitionManager::new(partition_count, self.config.replication_factor);
         let data_dir = self.data_dir.unwrap_or_else(|| Path::new("kotoba-data").join(&self.node_id.0));
@@ -639,7 +640,7 @@ impl KotobaCluster {
             data_dir: self.settings.data_dir.clone(),
             peers,
             expected,
-            partition_count: Some(u32::try_from(config.partition_count).unwrap_or(u32::MAX)),
+            partition_count: u32::try_from(config.partition_count).ok().filter(|count| *count > 0),
             replication_factor: Some(u32::try_from(config.replication_factor).unwrap_or(u32::MAX)),
             tuning: self.shared.tuning.clone(),
             tls: self.settings.tls.clone(),

@@ -106,14 +106,14 @@ impl ReplicationManager {
     /// The status of replication, as this node sees it.
     pub async fn get_status(&self) -> ReplicationStatus {
         let health = self.shared.health().await;
-        let config = &self.shared.config;
+        let (factor, partitions) = self.shared.counts();
         let meta = self
             .shared
             .services()
             .ok()
             .and_then(|services| services.member().ok().map(|serving| serving.router.routing.meta()));
         ReplicationStatus {
-            membership: self.shared.members().stats(config.replication_factor, config.partition_count),
+            membership: self.shared.members().stats(factor, partitions),
             health,
             map_epoch: meta.map_or(0, |meta| meta.map.epoch),
         }

@@ -177,7 +177,7 @@ impl Shared {
         let serving = services.as_ref().and_then(|services| services.member().ok());
         match serving.map(|serving| serving.transactions.current().router.handle.meta()) {
             Some(meta) => (meta.replication_factor as usize, meta.map.partition_count as usize),
-            None => (self.config.replication_factor, self.config.partition_count),
+            None => (self.config.replication_factor, self.config.partition_count.max(1)),
         }
     }
 

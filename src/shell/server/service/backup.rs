@@ -31,8 +31,9 @@ impl Services {
         &self,
         request: Request<v1::BackupPartitionRequest>,
     ) -> Result<ResponseStream<v1::BackupPart>, ClusterError> {
-        let router = &self.serving()?.router;
-        self.check_partition_count(request.metadata())?;
+        let services = self.unpaused().await?;
+        let router = &services.serving()?.router;
+        services.check_partition_count(request.metadata())?;
         let partition = router.checked_partition(request.get_ref().partition)?;
         backup::check_client(&request, router.handle.shared.level())?;
         if let Some(fault) = router.routing.fault(partition.group()) {

@@ -66,8 +66,10 @@ pub struct VersionChange {
     /// The log index of the version.
     pub index: u64,
     /// The block of the predecessor, unless that is a deletion.
+    #[serde(with = "serde_bytes")]
     pub before: Option<Vec<u8>>,
     /// The block of the version.
+    #[serde(with = "serde_bytes")]
     pub after: Vec<u8>,
     /// The version has predecessors that are gone.
     pub is_truncated: bool,

@@ -12,16 +12,20 @@ use kotoba_placement::{
 };
 use kotoba_txn::{Holder, Timestamp};
 
-use super::{Entries, Page, PageReply, PageRequest, Pass, Record};
+use super::{
+    Entries, Page, PageReply, PageRequest, Pass, Record, convergence::Convergence, sessions::CopiedSessions,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Have all sources commit [`CopyEntry::Pin`](super::CopyEntry::Pin) with a fresh timestamp.
+    /// Have all sources commit [`CopyEntry::Pin`](super::CopyEntry::Pin) with a fresh timestamp, and call [`Copier::on_pinned`].
     Pin,
     /// Read pages, and call [`Copier::on_pages`]. Those of [`Pass::Loaded`] are the targets'.
     Read(Vec<(PartitionId, PageRequest)>),
     /// Have the targets commit these entries.
     Write(Vec<(PartitionId, Vec<Bytes>)>),
+    /// Let the clients of each source propose about so many bytes until the next such step.
+    Throttle(u64),
     /// The directory may record this progress.
     Checkpoint(Checkpoint),
     /// Give the source's transactions time to end.
@@ -49,6 +53,12 @@ pub struct Copier {
     requests: Vec<(PartitionId, PageRequest)>,
     /// The digests of the sources, less those of the targets.
     balance: u128,
+    /// The timestamp of the last pin.
+    pinned: Timestamp,
+    convergence: Convergence,
+    /// Where the pass of the changes stood when the sessions were first copied. That happens once, shortly before the seal.
+    interrupted: Option<Vec<(PartitionId, PageRequest)>>,
+    sessions: CopiedSessions,
     steps: VecDeque<Step>,
 }
 
@@ -63,6 +73,10 @@ impl Copier {
             checkpoint,
             requests: Vec::new(),
             balance: 0,
+            pinned: Timestamp::ZERO,
+            convergence: Convergence::default(),
+            interrupted: None,
+            sessions: CopiedSessions::default(),
             steps: [Step::Pin].into(),
         };
         copier.continue_bulk();
@@ -71,6 +85,10 @@ impl Copier {
 
     pub fn next_step(&mut self) -> Step {
         self.steps.pop_front().unwrap_or_else(|| Step::Read(self.requests.clone()))
+    }
+
+    pub const fn on_pinned(&mut self, timestamp: Timestamp) {
+        self.pinned = timestamp;
     }
 
     pub fn on_sealed(&mut self, epoch: SealEpoch) {
@@ -103,9 +121,20 @@ impl Copier {
 
     fn take(&mut self, pages: Vec<Page>) {
         let (mut entries, mut has_more) = (Entries::new(self.sources, self.targets), false);
-        for ((partition, request), page) in self.requests.iter_mut().zip(pages) {
+        // The timestamps that the copy has reached in the sources that have further versions.
+        let mut reached = Vec::new();
+        for ((partition, request), mut page) in self.requests.iter_mut().zip(pages) {
+            if let Some(Record::Version { timestamp, .. }) = page.records.last().filter(|_| page.has_more) {
+                reached.push(*timestamp);
+            }
             self.checkpoint.versions +=
                 page.records.iter().filter(|record| matches!(record, Record::Version { .. })).count() as u64;
+            if request.pass == Pass::Sessions {
+                page.records.retain_mut(|record| match record {
+                    Record::Session(session) => self.sessions.keep_new(*partition, session),
+                    _ => true,
+                });
+            }
             page.records.into_iter().for_each(|record| entries.add(*partition, record));
             self.balance = self.balance.wrapping_add(if request.pass == Pass::Loaded {
                 page.sum.wrapping_neg()
@@ -125,8 +154,25 @@ impl Copier {
                 self.continue_bulk();
             }
             (Pass::Probe, None) => self.steps.push_back(Step::Switch(SealEpoch::LOADING)),
-            // Single writes do not close a partition, so each round raises the clocks.
-            (_, None) => self.steps.push_back(if has_more { Step::Pin } else { Step::Seal }),
+            (Pass::Sessions, None) if has_more => {
+                self.steps.push_back(Step::Throttle(self.convergence.budget()));
+            }
+            (Pass::Sessions, None) => {
+                self.requests = self.interrupted.clone().expect("the sessions have interrupted the changes");
+                self.steps.push_back(Step::Pin);
+            }
+            (_, None) if has_more => {
+                if let Some(position) = reached.into_iter().min() {
+                    self.convergence.on_round(position, self.pinned);
+                }
+                // Single writes do not close a partition, so each round raises the clocks.
+                self.steps.extend([Step::Throttle(self.convergence.budget()), Step::Pin]);
+            }
+            (_, None) if self.interrupted.is_none() => {
+                self.interrupted = Some(std::mem::take(&mut self.requests));
+                self.begin_pass(Pass::Sessions, self.sources, None);
+            }
+            (_, None) => self.steps.push_back(Step::Seal),
             _ if has_more => {}
             (Pass::Changes, _) => self.begin_pass(Pass::Sessions, self.sources, sealed),
             (Pass::Sessions, _) => self.begin_pass(Pass::Digest, self.sources, sealed),

@@ -7,13 +7,17 @@
 //! | `pin` | keeps a source append-only while it is read |
 //! | `page` | reads a source |
 //! | `load` | writes a target |
+//! | `convergence` | throttles the writers of a source |
+//! | `sessions` | avoids copying a session's outcomes twice |
 //! | `copier` | the order of these steps |
 
+mod convergence;
 mod copier;
 pub(crate) mod load;
 mod page;
 pub(crate) mod pin;
 mod record;
+mod sessions;
 
 use bytes::Bytes;
 use kotoba_placement::database::LayoutId;

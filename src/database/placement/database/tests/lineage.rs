@@ -30,8 +30,14 @@ impl Cluster {
 
     fn stage(&mut self, target: DatabaseId, layout: NewLayout, guard: Option<u64>) -> Option<DatabaseId> {
         let id = self.0.directory().next_id();
-        self.change(DatabaseCommand::Stage { target, layout, options: DatabaseOptions::default(), guard })
-            .then_some(id)
+        self.change(DatabaseCommand::Stage {
+            target,
+            layout,
+            options: DatabaseOptions::default(),
+            guard,
+            is_automatic: false,
+        })
+        .then_some(id)
     }
 
     /// Takes a job's next step as the shell would. Returns whether there was one.

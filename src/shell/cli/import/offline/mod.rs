@@ -18,9 +18,10 @@ use std::{
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{Index, Position, Term};
 use kotoba_node::backup::{BackupWriter, MANIFEST, Manifest, Shape, Unfinished};
+use kotoba_placement::{Registers, database::PartitionCount};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    types::config::ClusterConfig,
+    types::{config::ClusterConfig, settings::ClusterSettings},
 };
 use kotoba_store::sort::SortLimits;
 use serde_json::json;
@@ -42,8 +43,9 @@ const POSITION: Position = Position::new(Index(2), Term(1));
 
 pub(super) fn run(args: &ImportArgs, directory: &Path) -> Result<ExitCode, ClusterError> {
     let began = Instant::now();
-    let partitions = args.partitions.unwrap_or(ClusterConfig::default().partition_count as u32);
+    let partitions = args.partitions.map_or(PartitionCount::AUTOMATIC, PartitionCount::stated);
     let Report { nodes, edges, skipped, bytes } = import(&args.files, &args.options, directory, partitions)?;
+    let partitions = partitions.count;
     let summary = json!({
         "partitions": partitions, "bytes": bytes, "seconds": began.elapsed().as_secs_f64(),
         "created": nodes.created + edges.created, "unchanged": nodes.unchanged + edges.unchanged,
@@ -77,7 +79,7 @@ fn import(
     paths: &[PathBuf],
     options: &Options,
     directory: &Path,
-    partitions: u32,
+    PartitionCount { count: partitions, is_automatic }: PartitionCount,
 ) -> Result<Report, ClusterError> {
     let unfinished = (!options.dry_run).then(|| Unfinished::begin(directory)).transpose()?;
     // Beside the backup, because the usual temporary directory may be small, or in memory.
@@ -113,7 +115,10 @@ fn import(
     report.edges.unchanged = written.duplicates;
     report.bytes = written.partitions.iter().map(|partition| partition.bytes).sum();
     let replication_factor = ClusterConfig::default().replication_factor as u32;
+    let mut registers = Registers::default();
+    ClusterSettings::mark_automatic_partitions(&mut registers, is_automatic);
     Manifest::new(kotoba_node::backup::IMPORTED.to_owned(), replication_factor, written.partitions)
+        .with(None, &registers)
         .write(unfinished.path())?;
     unfinished.finish(None, MANIFEST)?;
     Ok(report)

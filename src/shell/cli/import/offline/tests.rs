@@ -42,7 +42,8 @@ fn online(paths: &[PathBuf], options: &Options) -> Result<Entities, ClusterError
 }
 
 fn offline(paths: &[PathBuf], options: &Options, backup: &Path) -> Result<Entities, ClusterError> {
-    let report = import(paths, options, backup, PARTITIONS).inspect_err(|_| assert!(!backup.exists()))?;
+    let report = import(paths, options, backup, PartitionCount::stated(PARTITIONS))
+        .inspect_err(|_| assert!(!backup.exists()))?;
     let (mut entities, mut ids) = (BTreeSet::new(), BTreeSet::new());
     for (partition, saved) in (0..).map(PartitionId).zip(Manifest::read(backup)?.partitions) {
         assert_eq!(inspect(backup, partition)?.digest, saved.digest);
@@ -123,6 +124,8 @@ fn a_dry_run_counts_and_writes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (path, backup) = (dir.path().join("g.txt"), dir.path().join("backup"));
     fs::write(&path, "1 2\n1 2\n2 3").unwrap();
-    let report = import(&[path], &Options { dry_run: true, ..Options::default() }, &backup, 1).unwrap();
+    let report =
+        import(&[path], &Options { dry_run: true, ..Options::default() }, &backup, PartitionCount::AUTOMATIC)
+            .unwrap();
     assert_eq!((report.nodes.created, report.edges.created, backup.exists()), (3, 3, false));
 }

@@ -27,6 +27,7 @@ fn hello(name: &str, address: &str, incarnation: u8) -> PeerHello {
         incarnation: Incarnation([incarnation; 16]),
         addresses: vec![A.into(), B.into(), C.into()],
         partition_count: 8,
+        has_automatic_partitions: false,
         replication_factor: 3,
         cluster: None,
     }
@@ -41,6 +42,7 @@ fn genesis(members: [(&str, &str, u8); 3]) -> Genesis {
     Genesis {
         members: members.map(member).to_vec(),
         partition_count: 8,
+        has_automatic_partitions: false,
         replication_factor: 3,
         level: FeatureLevel::CURRENT,
     }
@@ -107,6 +109,27 @@ fn agreeing_nodes_found_the_same_cluster() {
         let answers = others.map(|(n, a, i)| (a.to_owned(), said(hello(n, a, i)))).collect();
         assert_eq!(decide(&own, &plan, &answers), Decision::Found(whole()), "node {name}");
     }
+}
+
+#[test]
+fn partitions_are_automatic_only_if_every_founder_agrees() {
+    let unstated = |hello| PeerHello { has_automatic_partitions: true, ..hello };
+    let plan = Plan { has_automatic_partitions: true, ..plan() };
+    let automatic = Genesis { partition_count: 1, has_automatic_partitions: true, ..whole() };
+    for (third, expected) in [
+        (unstated(c()), automatic.clone()),
+        (c(), whole()),
+        (
+            PeerHello { level: FeatureLevel::OLDEST_SERVED, ..unstated(c()) },
+            Genesis { level: FeatureLevel::FIRST, ..whole() },
+        ),
+    ] {
+        assert_eq!(
+            decide(&own(), &plan, &answers(said(unstated(b())), said(third))),
+            Decision::Found(expected)
+        );
+    }
+    assert_ne!(automatic.state().unwrap().cluster_id, whole().state().unwrap().cluster_id);
 }
 
 #[test]

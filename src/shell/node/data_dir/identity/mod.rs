@@ -21,6 +21,7 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::PeerId;
 use kotoba_placement::{
     ClusterId, DecodeError, GenesisError, GenesisMember, Incarnation, MetaGroup, MetaState, NodeId,
+    database::Directory,
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode, unless_full};
 use kotoba_runtime::{fs, random};
@@ -51,6 +52,8 @@ pub struct Genesis {
     /// Its first members, sorted.
     pub(crate) members: Vec<GenesisMember>,
     pub partition_count: u32,
+    /// No founder has stated the partition count, so the cluster may raise it.
+    pub has_automatic_partitions: bool,
     /// Replicas a partition should have.
     pub replication_factor: u32,
     /// The feature level of the groups' initial states.
@@ -70,9 +73,12 @@ impl Genesis {
     /// If the configuration is invalid.
     pub(crate) fn state(&self) -> Result<MetaState, GenesisError> {
         let mut state = MetaState::genesis(&self.members, self.partition_count, self.replication_factor)?;
-        // Founders that disagree on the level have different initial states, so they must not take each other for members.
+        // Founders that disagree on the level or the partitions have different initial states, so they must not take each other for members.
         if self.level > FeatureLevel::FIRST {
             state.cluster_id = state.cluster_id.founded_at(self.level);
+        }
+        if self.has_automatic_partitions {
+            state.cluster_id = state.cluster_id.with_automatic_partitions();
         }
         Ok(state)
     }
@@ -104,7 +110,11 @@ impl Membership {
     /// If the stored state is invalid.
     pub fn first_state(&self) -> Result<MetaGroup, IdentityError> {
         match &self.origin {
-            Origin::Founder => Ok(MetaGroup::new(self.genesis.state()?, self.genesis.level)),
+            Origin::Founder => {
+                let directory = self.genesis.has_automatic_partitions.then(Directory::with_automatic_default);
+                Ok(MetaGroup::new(self.genesis.state()?, self.genesis.level)
+                    .with_directory(directory.unwrap_or_default().into()))
+            }
             Origin::Joined { meta_state } => Ok(MetaGroup::decode(meta_state)?),
         }
     }
@@ -371,6 +381,8 @@ struct MembershipRecord {
     /// Absent at the first level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     founding_level: Option<FeatureLevel>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    automatic_partitions: bool,
     /// Base64; present if the directory has joined an existing cluster.
     meta_state: Option<String>,
 }
@@ -419,6 +431,7 @@ impl MembershipRecord {
             replication_factor: genesis.replication_factor,
             members: genesis.members.iter().map(member).collect(),
             founding_level: (genesis.level > FeatureLevel::FIRST).then_some(genesis.level),
+            automatic_partitions: genesis.has_automatic_partitions,
             meta_state: match origin {
                 Origin::Founder => None,
                 Origin::Joined { meta_state } => Some(BASE64.encode(meta_state)),
@@ -440,6 +453,7 @@ impl MembershipRecord {
             genesis: Genesis {
                 members: self.members.into_iter().map(member).collect::<Option<_>>()?,
                 partition_count: self.partition_count,
+                has_automatic_partitions: self.automatic_partitions,
                 replication_factor: self.replication_factor,
                 level: self.founding_level.unwrap_or_default(),
             },

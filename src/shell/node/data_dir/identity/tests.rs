@@ -23,7 +23,13 @@ fn genesis_with(identity: &Identity) -> Genesis {
     };
     let mut members = vec![other, own];
     members.sort_unstable();
-    Genesis { members, partition_count: 8, replication_factor: 3, level: FeatureLevel::FIRST }
+    Genesis {
+        members,
+        partition_count: 8,
+        has_automatic_partitions: false,
+        replication_factor: 3,
+        level: FeatureLevel::FIRST,
+    }
 }
 
 #[test]

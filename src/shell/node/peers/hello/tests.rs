@@ -26,6 +26,7 @@ fn found(identity: &mut Identity) {
         .found(Genesis {
             members: vec![member],
             partition_count: 4,
+            has_automatic_partitions: false,
             replication_factor: 1,
             level: FeatureLevel::FIRST,
         })

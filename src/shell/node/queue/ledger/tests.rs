@@ -326,7 +326,7 @@ fn many_refused_writes_are_not_written_again_and_again() {
     let now = world.now();
     let count = 3 * STALE_MIN as u64;
     for id in 1..=count {
-        take(&mut ledger, &update(0, id, 0)).unwrap();
+        take(&mut ledger, &update(id % 4, id, 0)).unwrap();
     }
     world.save(&mut ledger, Duration::ZERO);
     let mut written = world.disk.entries.len();
@@ -360,4 +360,26 @@ fn a_failing_write_does_not_starve_its_lane() {
         }
     }
     assert_eq!(tried.len(), 4, "{tried:?}");
+}
+
+#[test]
+fn later_writes_cannot_push_a_waiting_one_out_of_its_session() {
+    let (mut ledger, now) = (Ledger::new(PACE), Instant::now());
+    let take = |ledger: &mut Ledger, write: &Write| {
+        let taken = ledger.take(write, LaneKey::new(&write.operation, write.hint, None), now);
+        let Taken::New(number) = taken.map_err(|error| error.code())? else { panic!("the request is new") };
+        ledger.stored(number);
+        assert_eq!(ledger.deliver(now).len(), 1);
+        Ok(())
+    };
+    let slow = update(1, 1, 0);
+    assert_eq!(take(&mut ledger, &slow), Ok(()));
+    for write in (2..=SESSION_OUTCOMES_MAX as u64).map(|id| update(1, id, 3)) {
+        assert_eq!(take(&mut ledger, &write), Ok(()));
+        ledger.answered(&key_of(&write), Ok(()), now);
+    }
+    assert_eq!(take(&mut ledger, &update(1, 9000, 3)), Err(ErrorCode::Busy));
+    assert_eq!(take(&mut ledger, &update(1, 9001, 1)), Ok(()), "another partition has its own window");
+    ledger.answered(&key_of(&slow), Ok(()), now);
+    assert_eq!(take(&mut ledger, &update(1, 9000, 3)), Ok(()));
 }

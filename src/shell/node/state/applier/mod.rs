@@ -124,7 +124,8 @@ pub(crate) enum ApplyEvent {
     /// A group's state is deleted.
     Forgotten(GroupId),
     /// Everything up to these indexes is durable in the store.
-    Persisted(Vec<(GroupId, Index)>),
+    /// Each comes with the group's size in bytes.
+    Persisted(Vec<(GroupId, Index, u64)>),
     /// The applier is blocked on a full disk (`true`), or has resumed (`false`).
     Full(bool),
     /// The group's state machine failed: it applies nothing more.
@@ -431,7 +432,8 @@ impl<S: GraphStore> Applier<S> {
         {
             durable = reached;
         }
-        self.report(ApplyEvent::Persisted(durable));
+        let sized = durable.into_iter().map(|(group, index)| (group, index, self.store.group_bytes(group)));
+        self.report(ApplyEvent::Persisted(sized.collect()));
     }
 
     /// Flushes at shutdown, so that the next start need not apply the entries again.

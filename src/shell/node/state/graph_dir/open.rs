@@ -40,7 +40,7 @@ pub(crate) fn open(data_dir: &Path, tuning: &StoreTuning) -> Result<TablesStore,
 
     // An older program would find no graph in the new tables, and take it for an empty one.
     let mark = || {
-        let marked = Identity::mark(data_dir, FeatureLevel::CURRENT);
+        let marked = Identity::mark(data_dir, FeatureLevel::TABLES_2);
         marked.map_err(|error| StoreError::Io { action: "open", cause: error.to_string() })
     };
     if !TablesStore::exists(&tables)? {
