@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +18,7 @@ def back_up(nodes, stop):
     """Returns the partition counts of backups that follow each other without a pause."""
     counts = []
     while not stop.is_set():
-        done = subprocess.run(nodes.command("backup", str(nodes.directory / f"backup{len(counts)}")), capture_output=True, text=True)
+        done = subprocess.run(nodes.command("backup", tempfile.mkdtemp(dir=nodes.directory)), capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         counts.append(json.loads(done.stdout)["partitions"])
     return counts
