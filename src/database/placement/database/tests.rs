@@ -279,3 +279,21 @@ fn only_an_automatic_database_is_split_and_only_one_at_a_time() {
     assert!(!split(&mut cluster, acme), "its count is stated");
     assert!(cluster.change(DatabaseCommand::SetAutomatic(acme, true)) && split(&mut cluster, acme));
 }
+
+#[test]
+fn the_only_partition_of_an_automatic_database_stays_where_it_is() {
+    let state = MetaState::genesis(&members(3), 1, 3).unwrap();
+    let mut meta = MetaGroup::new(state, FeatureLevel::CURRENT);
+    for number in 4..=9 {
+        let command = LevelCommand::Admit { level: FeatureLevel::CURRENT, command: add(number) };
+        assert!(matches!(meta.apply(&command.encode()), Some(Ok(MetaOutcome::Member(_)))));
+    }
+    let moves = |directory: &Directory| {
+        let commands = Plan::with_directory(meta.state(), meta.absent(), directory).next_commands();
+        commands.iter().any(|command| matches!(command, MetaCommand::Place { group: GroupId(1), .. }))
+    };
+    assert_eq!(
+        [Directory::default(), Directory::with_automatic_default()].map(|directory| moves(&directory)),
+        [true, false]
+    );
+}

@@ -7,8 +7,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Plan;
 use crate::{
-    GroupDescriptor, GroupIdExt as _,
-    database::{Directory, LayoutId},
+    GroupDescriptor, GroupIdExt as _, PartitionId,
+    database::{DatabaseId, Directory, LayoutId},
 };
 use kotoba_consensus::raft::{GroupId, PeerId};
 
@@ -70,6 +70,15 @@ impl Plan<'_> {
             loads.remove(&current);
             loads.add(&target);
             targets.insert(group.group, target);
+        }
+        // The ring would move the only partition of an automatic `neo4j` to each new node, as a whole, just before it is split.
+        let is_unsplit = self.state.map.partition_count == 1
+            && directory.get(DatabaseId::DEFAULT).is_some_and(|it| it.is_automatic);
+        if let Some(group) = self.state.map.group(PartitionId(0).group()).filter(|_| is_unsplit) {
+            targets.insert(
+                group.group,
+                self.choose(group.group, &[voters(group), loads.lightest_first()].concat()),
+            );
         }
         for control in self.state.map.database_groups().iter().filter(|group| group.group.is_control()) {
             let first = directory.first_partition(control.group);

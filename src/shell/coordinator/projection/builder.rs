@@ -26,7 +26,7 @@ use kotoba_isolation::{
 };
 use kotoba_node::handle::database::Phase;
 use kotoba_placement::PartitionId;
-use kotoba_query::{IndexKey, NodeId, Projection, ProjectionBytes};
+use kotoba_query::{EntityKind, IndexKey, NodeId, Projection, ProjectionBytes};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::errors,
@@ -53,6 +53,8 @@ const ENTITIES_IN_PLACE: usize = 128;
 const STOPS_MAX: usize = 4;
 /// How long the graph must not have changed before it is fenced, in timestamps: a second. The next write waits for a barrier.
 const QUIET_MICROS: u64 = 1_000_000;
+/// The projection follows at least so many changes without a reader.
+const UNREAD_CHANGES_MIN: u64 = 100_000;
 /// How often a long build reports its progress.
 const REPORT: Duration = Duration::from_secs(10);
 
@@ -88,6 +90,8 @@ struct Builder {
     retained: Retained,
     /// Builds in a row that did not fit.
     overflows: u32,
+    /// The last reader that it has seen, and the sink's count of changes at which the projection is dropped unless another follows.
+    read_until: (Option<Instant>, u64),
     /// When it last tried to fence the graph.
     fenced_at: Option<Instant>,
 }
@@ -105,7 +109,9 @@ pub(super) async fn run(manager: Weak<TransactionManager>, mut demand: watch::Re
         let Some(manager) = manager.upgrade() else { return };
         let mut timestamp = demand.borrow_and_update().timestamp;
         // Not every entry counts: closing rounds log some too.
-        if asked.is_none()
+        if asked.is_none() && is_watching && builder.is_unread(&manager, demand.borrow().last_reader) {
+            manager.projection.is_evicted.store(true, Relaxed);
+        } else if asked.is_none()
             && is_watching
             && std::mem::replace(&mut written, manager.router.reads.versions_written()) != written
         {
@@ -129,6 +135,20 @@ pub(super) async fn run(manager: Weak<TransactionManager>, mut demand: watch::Re
 }
 
 impl Builder {
+    /// Whether following the writes since the last reader has cost as much as a new build would, as during an import. A change costs
+    /// lookups, whereas a build scans. A node that lacks a partition keeps its projection, for weak reads while it is cut off.
+    fn is_unread(&mut self, manager: &TransactionManager, last_reader: Option<Instant>) -> bool {
+        let Some(latest) = &self.latest else { return false };
+        if self.read_until.0 != last_reader {
+            let entities =
+                latest.projection.count(EntityKind::Node) + latest.projection.count(EntityKind::Relationship);
+            self.read_until =
+                (last_reader, latest.changes + (entities / 2).max(bound!(UNREAD_CHANGES_MIN, 50)));
+        }
+        latest.changes > self.read_until.1
+            && manager.router.partitions().all(|partition| manager.router.holds(partition))
+    }
+
     /// Does what statements have asked for. Returns a pause, after which to try again.
     async fn serve(&mut self, manager: &Arc<TransactionManager>, timestamp: Timestamp) -> Option<Duration> {
         let (status, began) = (&manager.projection.status, Instant::now());
@@ -179,7 +199,7 @@ impl Builder {
         let is_too_large = pause.is_some_and(|pause| pause >= REBUILD);
         status.send_if_modified(|status| {
             (status.busy_since, status.has_failed, status.is_too_large) = (None, has_failed, is_too_large);
-            status.closed_round = None;
+            (status.closed_round, status.built_at) = (None, None);
             pause.is_some()
         });
         let retained = self.retained.charge(manager);
@@ -216,7 +236,7 @@ impl Builder {
     fn discard(&mut self, manager: &TransactionManager) {
         manager.projection.status.send_modify(|status| (status.snapshot, status.fence) = (None, None));
         manager.scheduler.discard((self.feed.take(), self.latest.take()));
-        self.catalogue = None;
+        (self.catalogue, self.read_until) = Default::default();
     }
 
     /// Brings the projection to a timestamp, and gives open transactions their snapshots on the way.
@@ -328,6 +348,12 @@ impl Builder {
             let reading = read(manager, self.feed().requests_ahead(), timestamp, admitted, known.as_deref());
             let (applied, next) = join(self.apply(manager, batch), reading).await;
             batch = applied.and(next.map_err(Interruption::Failed))?;
+            if known.is_none() {
+                manager.projection.status.send_if_modified(|status| {
+                    status.built_at = Some(Instant::now());
+                    false
+                });
+            }
             if left(report).is_zero() {
                 report += REPORT;
                 tracing::info!(

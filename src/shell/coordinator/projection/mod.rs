@@ -50,8 +50,10 @@ use crate::{
 const SHORT_WAIT: Duration = Duration::from_millis(20);
 /// How much longer a writer waits for each lookup that it would save.
 const LOOKUP_WAIT: Duration = Duration::from_micros(250);
-/// How long a costly statement waits for a round or a build.
+/// How long a costly statement waits for a round, or for a build that makes no progress.
 const LONG_WAIT: Duration = Duration::from_secs(10);
+/// How long it waits for a build that does. On the store it may cost many times as much as the whole build.
+const BUILD_WAIT: Duration = Duration::from_secs(60);
 /// How long a weak reader waits for work of the builder that may need the leaders.
 const CLOSED_WAIT: Duration = Duration::from_millis(500);
 /// How long after its last reader the projection stops following writes.
@@ -88,6 +90,8 @@ struct Status {
     snapshot: Option<Arc<ProjectionSnapshot>>,
     /// When the builder began its current work.
     busy_since: Option<Instant>,
+    /// When the current build last applied a batch.
+    built_at: Option<Instant>,
     /// The timestamp of the current round, if that is closed and so needs no leader.
     closed_round: Option<Timestamp>,
     /// How long the leaders took to answer in the last round.
@@ -211,7 +215,7 @@ impl ProjectionService {
                 let until = match wait {
                     _ if status.is_too_large || status.has_failed || status.veto.is_some() => began,
                     ProjectionWait::Statement(Benefit::Large) | ProjectionWait::Closed(Benefit::Large) => {
-                        since + LONG_WAIT
+                        (status.built_at.unwrap_or(since) + LONG_WAIT).min(since + BUILD_WAIT)
                     }
                     ProjectionWait::Lookups(count) if status.snapshot.is_some() => {
                         short + LOOKUP_WAIT * count as u32
@@ -227,9 +231,11 @@ impl ProjectionService {
                 demand.last_reader = Some(began);
                 demand.raise(timestamp)
             });
-            if Instant::now() >= until || timeout(left(until), status.changed()).await.is_err() {
+            if Instant::now() >= until {
                 return None;
             }
+            // A build's progress extends the wait without a notification.
+            _ = timeout(left(until), status.changed()).await;
         }
     }
 

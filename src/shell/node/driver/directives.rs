@@ -15,7 +15,7 @@ use super::{Driver, watcher};
 use crate::{
     handle::status::GroupFault,
     state::{
-        applier::Job,
+        applier::{Install, Job},
         snapshots::{BuildJob, SnapshotEvent, SnapshotJob, received_name},
     },
 };
@@ -53,7 +53,12 @@ impl<V: Send + 'static> Driver<V> {
                 }
                 Directive::Restore(group, position) => {
                     let file = self.settings.snapshots_dir.join(received_name(group, position));
-                    self.applier.send(Job::Install { group, position, file });
+                    self.applier.send(Job::Install(Install {
+                        group,
+                        position,
+                        file,
+                        applier: self.applier.sender(),
+                    }));
                 }
                 // The job passes through each worker's queue in turn, after the replica's other jobs.
                 Directive::Delete(group) => self.applier.send(Job::Forget { group }),

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::{Driver, HeldGroup};
 use crate::{
     handle::status::GroupFault,
-    state::applier::{Job, Reached},
+    state::applier::{Install, Job, Reached},
 };
 
 /// Whether another node can hold a group's state and send it.
@@ -67,7 +67,12 @@ impl<V: Send + 'static> Driver<V> {
             && self.replicas.can_resume(group, position.index)
         {
             self.suspended.insert(group, Repair::Importing(reply));
-            self.applier.send(Job::Install { group, position, file });
+            self.applier.send(Job::Install(Install {
+                group,
+                position,
+                file,
+                applier: self.applier.sender(),
+            }));
         } else {
             _ = reply.send(false);
         }

@@ -4,10 +4,11 @@
 //! batch, and reports the applied index and the proposers' results. It also installs snapshots, which must happen between two entries, and
 //! takes the views that snapshots are built from.
 
+mod install;
+
 use std::{
     collections::{BTreeSet, VecDeque},
     mem::{replace, take},
-    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -21,6 +22,8 @@ use kotoba_storage::wal::Entry;
 use kotoba_store::graph_store::{GraphStore, StoreError};
 use kotoba_txn::Timestamp;
 
+pub(crate) use self::install::Install;
+use self::install::Installs;
 use super::{
     machine::{self, Machine},
     map_file::MapFile,
@@ -31,7 +34,7 @@ use crate::{
     handle::{Applied, AppliedOutcome, ProposalResult, RequestError, Responder, Shared},
 };
 
-/// A job for the applier. Jobs run in order.
+/// A job for the applier. The jobs of one group run in order.
 #[derive(Debug)]
 pub(crate) enum Job<V> {
     /// Apply committed entries, and report when all of them are applied.
@@ -42,7 +45,9 @@ pub(crate) enum Job<V> {
     /// Make the initial states of a new database's groups durable.
     Found(Vec<(GroupId, Position)>),
     /// Replace a group's state with a received snapshot.
-    Install { group: GroupId, position: Position, file: PathBuf },
+    Install(Install<V>),
+    /// The import of a snapshot has ended.
+    Imported(Result<(), ImportError>),
     /// Hand a view of a group's state to the snapshot builder.
     View { group: GroupId, to: ViewReceiver<V> },
     /// Delete the state of a removed replica.
@@ -145,6 +150,8 @@ pub(crate) struct Applier<S: GraphStore> {
     applied: GroupMap<Index>,
     /// The groups' applied indexes at each of these store commit counts.
     marks: VecDeque<(u64, Vec<(GroupId, Index)>)>,
+    installs: Installs<S::View>,
+    is_stopping: bool,
     living: Arc<SharedLiveNodes>,
     map_file: MapFile,
     views: Arc<KeptViews<S::View>>,
@@ -171,6 +178,8 @@ impl<S: GraphStore> Applier<S> {
             failed: BTreeSet::new(),
             applied: GroupMap::default(),
             marks: VecDeque::new(),
+            installs: Installs::default(),
+            is_stopping: false,
             living: Arc::new(living),
             map_file,
             views,
@@ -185,14 +194,15 @@ impl<S: GraphStore> Applier<S> {
         fs::wait_forever_for_descriptors();
         while let Some(job) = jobs.recv().await {
             self.guard.pass().await;
-            if !self.run(job).await {
-                return;
+            self.run(job).await;
+            if self.is_stopping && self.installs.is_empty() {
+                return self.persist_at_stop();
             }
         }
     }
 
-    /// Runs one job. Returns whether to continue.
-    async fn run(&mut self, job: Job<S::View>) -> bool {
+    async fn run(&mut self, job: Job<S::View>) {
+        let Some(job) = self.installs.defer(job) else { return };
         match job {
             Job::Apply(batches) => {
                 let waiters = batches.iter().map(|group_entries| group_entries.waiters.len()).sum();
@@ -211,7 +221,12 @@ impl<S: GraphStore> Applier<S> {
                 self.failed.extend(is_lost.then_some(group));
             }
             Job::Found(groups) => self.found(&groups).await,
-            Job::Install { group, position, file } => self.install(group, position, &file).await,
+            Job::Install(install) => self.install(install).await,
+            Job::Imported(imported) => {
+                for job in self.on_imported(imported).await {
+                    Box::pin(self.run(job)).await;
+                }
+            }
             Job::View { group, to } => (to.0)(self.store.group_view(group)),
             Job::Forget { group } => self.forget(group).await,
             Job::Persist { all } => {
@@ -220,11 +235,10 @@ impl<S: GraphStore> Applier<S> {
                 self.begin_persist(all);
             }
             Job::Stop => {
-                self.persist_at_stop();
-                return false;
+                self.is_stopping = true;
+                self.installs.abandon_queued();
             }
         }
-        true
     }
 
     fn report(&self, event: ApplyEvent) {
@@ -355,48 +369,17 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    async fn import(&mut self, group: GroupId, position: Position, file: &Path) -> Result<(), ImportError> {
-        super::snapshots::import(&self.store, group, position, file)?;
-        if !mutant!(SnapshotDeletedBeforeFlush) {
-            self.persist().await?;
-        }
-        Ok(fs::remove_file(file)?)
-    }
-
-    async fn install(&mut self, group: GroupId, position: Position, file: &Path) {
-        if !mutant!(InstallKeepsOldStateMachine) {
-            self.machines.remove(&group);
-        }
-        self.failed.remove(&group);
-        let installed = self.import(group, position, file).await;
-        let opened = installed.and_then(|()| Ok(self.machine(group)?));
-        match opened {
-            Ok(machine) => {
-                let (index, digest, state) = (position.index, machine.digest(), machine.meta().cloned());
-                let (level, clock, seal) = (machine.level(), machine.clock(), machine.seal());
-                self.publish_control(group);
-                self.applied.insert(group, index);
-                if let Some(state) = state {
-                    self.publish_meta(state);
-                }
-                self.report(ApplyEvent::Level(group, level));
-                self.report(ApplyEvent::Installed(Reached { group, index, digest, clock, seal }));
-            }
-            Err(ImportError::Store(error)) => self.fail(group, Vec::new(), &error.into()),
-            Err(error) => {
-                let error = ClusterError::new(ErrorCode::DiskFailed, error.to_string());
-                self.fail(group, Vec::new(), &error);
-            }
+    /// The group's next state must not have its log purged by this one's applied index.
+    fn forget_progress(&mut self, group: GroupId) {
+        self.applied.remove(&group);
+        for (_, reached) in &mut self.marks {
+            reached.retain(|(marked, _)| *marked != group);
         }
     }
 
     async fn forget(&mut self, group: GroupId) {
         self.machines.remove(&group);
-        self.applied.remove(&group);
-        // The next replica of the group must not purge its log by this one's applied index.
-        for (_, reached) in &mut self.marks {
-            reached.retain(|(marked, _)| *marked != group);
-        }
+        self.forget_progress(group);
         self.failed.remove(&group);
         let removed = match machine::remove(&self.store, group) {
             Ok(true) => self.persist().await,

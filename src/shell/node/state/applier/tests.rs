@@ -146,7 +146,10 @@ const GROUP: GroupId = GroupId(1);
 
 /// Runs a job on a full disk, and then lets `end` free space or stop the node. Returns the events before and after that.
 #[expect(clippy::disallowed_methods, reason = "the applier blocks its thread while it waits")]
-async fn on_a_full_disk(job: Job<MemoryView>, end: fn(&FullDisk, &DiskSpaceMonitor)) -> [Vec<String>; 2] {
+async fn on_a_full_disk(
+    job: impl FnOnce(mpsc::Sender<Job<MemoryView>>) -> Job<MemoryView>,
+    end: fn(&FullDisk, &DiskSpaceMonitor),
+) -> [Vec<String>; 2] {
     let store = FullDisk { store: MemoryStore::new(), has_space: Arc::default() };
     let meta = MetaGroup::new((*shared(&["a"]).meta()).clone(), FeatureLevel::FIRST);
     machine::create_meta(&store, &meta, GENESIS).unwrap();
@@ -172,7 +175,11 @@ async fn on_a_full_disk(job: Job<MemoryView>, end: fn(&FullDisk, &DiskSpaceMonit
         end(&store, &disk_space);
         [before, events.iter().collect()]
     });
-    applier.run(job).await;
+    let (outbox, inbox) = mpsc::channel();
+    applier.run(job(outbox)).await;
+    if !applier.installs.is_empty() {
+        applier.run(inbox.recv().unwrap()).await;
+    }
     drop(applier);
     operator.join().unwrap()
 }
@@ -194,7 +201,7 @@ async fn a_change_of_the_map_waits_for_room_and_earlier_entries_do_not() {
         group_entries(GroupId::META, EntryKind::Normal, command.encode().into()),
     ]);
     assert_eq!(
-        on_a_full_disk(job, free_space).await,
+        on_a_full_disk(|_| job, free_space).await,
         [vec!["Applied [1]", "Full true"], vec!["Full false", "Meta", "Applied [0]"]]
     );
 }
@@ -204,7 +211,7 @@ async fn replicas_begin_and_end_once_there_is_room() {
     for (job, event) in
         [(Job::Found(vec![(GroupId(2), GENESIS)]), "Founded"), (Job::Forget { group: GROUP }, "Forgotten")]
     {
-        assert_eq!(on_a_full_disk(job, free_space).await, [vec!["Full true"], vec!["Full false", event]]);
+        assert_eq!(on_a_full_disk(|_| job, free_space).await, [vec!["Full true"], vec!["Full false", event]]);
     }
 }
 
@@ -214,15 +221,44 @@ async fn a_snapshot_is_kept_until_there_is_room_for_its_state() {
     let file = directory.path().join("snapshot");
     GraphMachine::create(&source, GROUP, GENESIS).unwrap();
     write_snapshot(source.view(), GROUP, &file).unwrap();
-    let job = || Job::Install { group: GROUP, position: GENESIS, file: file.clone() };
+    let job =
+        |applier| Job::Install(Install { group: GROUP, position: GENESIS, file: file.clone(), applier });
 
-    let stopped = on_a_full_disk(job(), |_, disk_space| disk_space.give_up()).await;
+    let stopped = on_a_full_disk(job, |_, disk_space| disk_space.give_up()).await;
     assert_eq!(stopped, [vec!["Full true"], vec!["Full false", "Failed"]]);
     assert!(file.exists());
 
     assert_eq!(
-        on_a_full_disk(job(), free_space).await,
+        on_a_full_disk(job, free_space).await,
         [vec!["Full true"], vec!["Full false", "Level", "Installed"]]
     );
     assert!(!file.exists());
+}
+
+#[tokio::test]
+async fn other_groups_go_on_while_a_snapshot_is_installed() {
+    let (directory, store, other) = (tempfile::tempdir().unwrap(), MemoryStore::new(), GroupId(2));
+    let file = directory.path().join("snapshot");
+    [GROUP, other].into_iter().for_each(|group| drop(GraphMachine::create(&store, group, GENESIS).unwrap()));
+    write_snapshot(store.view(), GROUP, &file).unwrap();
+    let ((to, events), (outbox, inbox)) = (mpsc::channel(), mpsc::channel());
+    let (mut applier, _) = applier(store, move |event| match event {
+        ApplyEvent::Applied(done) => {
+            done.reached.iter().for_each(|reached| to.send(("applied", reached.group)).unwrap());
+        }
+        ApplyEvent::Installed(reached) => to.send(("installed", reached.group)).unwrap(),
+        ApplyEvent::Forgotten(group) => to.send(("forgotten", group)).unwrap(),
+        _ => {}
+    });
+    let entry = Entry { index: Index(2), term: GENESIS.term, kind: EntryKind::Empty, payload: Bytes::new() };
+    let entries = |group| GroupEntries { group, entries: vec![entry.clone()], waiters: Vec::new() };
+    applier.run(Job::Install(Install { group: GROUP, position: GENESIS, file, applier: outbox })).await;
+    applier.run(Job::Apply(vec![entries(GROUP), entries(other)])).await;
+    applier.run(Job::Forget { group: GROUP }).await;
+    assert_eq!(Vec::from_iter(events.try_iter()), [("applied", other)]);
+    applier.run(inbox.recv().unwrap()).await;
+    assert_eq!(
+        Vec::from_iter(events.try_iter()),
+        ["installed", "applied", "forgotten"].map(|event| (event, GROUP))
+    );
 }
