@@ -100,13 +100,13 @@ async fn followers_keep_no_log_beyond_the_size_of_the_state() {
 async fn a_follower_that_lacks_less_than_the_state_gets_no_snapshot() {
     let mut cluster = Cluster::prepare(3, 1);
     // The store flushes often, so the log could be purged.
-    let settings = "[log]\nsegment_bytes = 4194304\ndisk_budget_bytes = 8388608\n[store]\npersist_interval = \"100ms\"\n";
+    let settings = "[log]\nsegment_bytes = 4194304\ndisk_budget_bytes = 16777216\n[store]\npersist_interval = \"100ms\"\n";
     (0..3).for_each(|node| cluster.launch_with_settings(node, settings));
     cluster.until_serving().await;
     let client = cluster.client(Duration::from_secs(30)).await;
     let away = (cluster.leader_of(crate::harness::Group::Partition(0)).await + 1) % 3;
-    for nth in 0..80 {
-        if nth == 50 {
+    for nth in 0..116 {
+        if nth == 70 {
             cluster.until_caught_up(away).await;
             assert_eq!(cluster.terminate(away).await, 0);
         }
