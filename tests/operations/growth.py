@@ -20,13 +20,14 @@ TOTAL = "MATCH (a:Account) RETURN count(a), sum(a.balance)"
 
 
 class Cluster(Nodes):
-    def __init__(self, options, founders):
+    def __init__(self, options, founders, size=6):
         super().__init__(options)
-        self.addresses = [f"127.0.0.1:{self.port + node}" for node in range(9)]
+        self.addresses = [f"127.0.0.1:{self.port + node}" for node in range(size)]
         self.founders, self.processes = self.addresses[:founders], {}
 
     def launch(self, node, program, *flags):
-        line = [program, f"--node-id=n{node}", f"--address={self.addresses[node]}", f"--bolt-address=127.0.0.1:{self.port + 9 + node}"]
+        bolt_port = self.port + len(self.addresses) + node
+        line = [program, f"--node-id=n{node}", f"--address={self.addresses[node]}", f"--bolt-address=127.0.0.1:{bolt_port}"]
         line += [f"--data-dir={self.directory}/n{node}", "--peers=" + ",".join(self.founders), *flags]
         self.processes[node] = self.spawn(line, f"n{node}", stdout=subprocess.DEVNULL)
 
@@ -40,13 +41,13 @@ class Cluster(Nodes):
 
         until("all nodes serve", is_up)
 
-    def until_even(self):
+    def until_even(self, partitions=64):
         def even_shares():
             nodes = self.status().get("nodes", [])
             leaders = [sum(replica["role"] == "leader" for replica in node["partitions"]) for node in nodes]
             replicas = [len(node["partitions"]) for node in nodes]
             is_even = all(max(shares, default=1) * len(nodes) <= 1.15 * sum(shares) for shares in (leaders, replicas))
-            return is_even and (sum(leaders), sum(replicas)) == (27, 3 * 27) and f"leaders {leaders}, replicas {replicas}"
+            return is_even and (sum(leaders), sum(replicas)) == (partitions, 3 * partitions) and f"leaders {leaders}, replicas {replicas}"
 
         print(until("the shares are even", even_shares, 900), flush=True)
 
@@ -55,11 +56,11 @@ def grow(cluster, options):
     for node in range(3, 9):
         cluster.launch(node, options.program)
     cluster.until_up()
-    cluster.until_even()
+    cluster.until_even(27)
     for node in range(3):
         cluster.ask("member", "remove", f"n{node}")
         assert cluster.processes.pop(node).wait(60) == 0
-    cluster.until_even()
+    cluster.until_even(27)
 
 
 def work(driver, client, stop):
@@ -77,7 +78,7 @@ def work(driver, client, stop):
 
 def main():
     options, founders = arguments(__doc__).parse_args(), 3
-    with Cluster(options, founders) as cluster, ThreadPoolExecutor(4) as pool:
+    with Cluster(options, founders, 9) as cluster, ThreadPoolExecutor(4) as pool:
         for node in range(founders):
             cluster.launch(node, options.program)
         cluster.until_up()
