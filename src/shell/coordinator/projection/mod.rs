@@ -71,7 +71,7 @@ pub(crate) struct ProjectionService {
     timestamps: Arc<TimestampClient>,
     budget: Budget,
     memory: Arc<ProjectionMemory>,
-    /// Another database needs the memory.
+    /// The projection is to be dropped, because another database needs the memory or nobody reads it.
     is_evicted: AtomicBool,
     /// Another database needs the part of it that exceeds this one's share.
     must_shrink: AtomicBool,

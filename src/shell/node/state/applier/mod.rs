@@ -1,8 +1,8 @@
 //! The applier: a thread that applies committed entries outside the driver loop.
 //!
 //! It owns the state machines of all of a node's groups. It receives committed entries in order, applies each batch as one atomic store
-//! batch, and reports the applied index and the proposers' results. It also installs snapshots, which must happen between two entries, and
-//! takes the views that snapshots are built from.
+//! batch, and reports the applied index and the proposers' results. It also takes the views that snapshots are built from. `install`
+//! replaces a group's state with a snapshot, which must happen between two of its entries.
 
 mod install;
 
@@ -129,7 +129,7 @@ pub(crate) enum ApplyEvent {
     /// A group's state is deleted.
     Forgotten(GroupId),
     /// Everything up to these indexes is durable in the store.
-    /// Each comes with the group's size in bytes.
+    /// The third field is the group's size in bytes, which bounds the log that is kept for a lagging follower.
     Persisted(Vec<(GroupId, Index, u64)>),
     /// The applier is blocked on a full disk (`true`), or has resumed (`false`).
     Full(bool),
