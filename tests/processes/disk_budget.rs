@@ -97,14 +97,15 @@ async fn followers_keep_no_log_beyond_the_size_of_the_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_lacks_less_than_the_state_gets_no_snapshot() {
+async fn a_follower_that_lacks_less_than_the_state_gets_no_snapshot_from_a_new_leader() {
     let mut cluster = Cluster::prepare(3, 1);
     // The store flushes often, so the log could be purged.
     let settings = "[log]\nsegment_bytes = 4194304\ndisk_budget_bytes = 16777216\n[store]\npersist_interval = \"100ms\"\n";
     (0..3).for_each(|node| cluster.launch_with_settings(node, settings));
     cluster.until_serving().await;
     let client = cluster.client(Duration::from_secs(30)).await;
-    let away = (cluster.leader_of(crate::harness::Group::Partition(0)).await + 1) % 3;
+    let leader = cluster.leader_of(crate::harness::Group::Partition(0)).await;
+    let away = (leader + 1) % 3;
     for nth in 0..116 {
         if nth == 70 {
             cluster.until_caught_up(away).await;
@@ -112,6 +113,10 @@ async fn a_follower_that_lacks_less_than_the_state_gets_no_snapshot() {
         }
         client.execute(texts::create(nth), None).await.expect("two of three nodes live");
     }
+    // A node that starts compacts its log as a follower.
+    assert_eq!(cluster.terminate(leader).await, 0);
+    cluster.launch_with_settings(leader, settings);
+    cluster.until_serving().await;
     cluster.launch_with_settings(away, settings);
     cluster.until_caught_up(away).await;
     let (_, metrics) = scrape(&cluster.nodes[away].address);

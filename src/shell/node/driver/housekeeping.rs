@@ -63,6 +63,7 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn run_housekeeping(&mut self) {
         let groups = self.groups_due();
         self.check_disk_space();
+        self.connections.update(&self.peers.connected());
         self.inspect_replicas(&groups);
         self.change_members_of(&groups);
         self.evacuate_if_unfit();
@@ -203,6 +204,7 @@ impl<V: Send + 'static> Driver<V> {
             self.settings.keep_bytes
         };
         let most_bytes = if self.log_must_shrink() || is_scrubbing { 0 } else { u64::MAX };
+        let may_keep = keep_bytes.min(most_bytes) > 0;
         // Witnesses have no state to flush. Without this, idle ones would pin old segments for ever.
         let witnesses =
             self.replicas.node().groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
@@ -218,6 +220,9 @@ impl<V: Send + 'static> Driver<V> {
                 () if self.is_catching_up(group, index) => most_bytes,
                 () => keep_bytes.min(group_bytes.max(KEEP_BYTES_MIN)),
             };
+            if keep_bytes > 0 && may_keep && self.keeps_log_as_follower(group) {
+                continue;
+            }
             if let Some(input) =
                 self.replicas.compact(group, index, Retention { entries: 0, keep_bytes, most_bytes })
             {

@@ -22,6 +22,7 @@ mod intake;
 mod lag;
 mod leaderships;
 mod levels;
+mod log_retention;
 mod members;
 mod outputs;
 mod read_admission;
@@ -198,6 +199,7 @@ pub(crate) struct Driver<V> {
     founding: founding::Founding,
     suspended: BTreeMap<GroupId, state_repair::Repair>,
     catch_ups: catch_up::CatchUps,
+    connections: log_retention::Connections,
     copy_throttle: copy_throttle::CopyThrottle,
     meta: Arc<MetaState>,
     housekeeping: housekeeping::Schedule,
@@ -224,6 +226,7 @@ impl<V: Send + 'static> Driver<V> {
         let driver = Self {
             suspended: suspended.map(|(group, _)| (*group, state_repair::Repair::Fetching)).collect(),
             catch_ups: catch_up::CatchUps::default(),
+            connections: log_retention::Connections::default(),
             copy_throttle: copy_throttle::CopyThrottle::default(),
             replicas: parts.replicas,
             clock: parts.clock,
@@ -440,7 +443,10 @@ impl<V: Send + 'static> Driver<V> {
                     self.take_out(group, &fault);
                 }
             }
-            Command::PeerClosed(peer) => self.step(NodeInput::PeerClosed(peer)),
+            Command::PeerClosed(peer) => {
+                self.connections.on_closed(peer);
+                self.step(NodeInput::PeerClosed(peer));
+            }
             Command::Throttle { group, bytes } => self.copy_throttle.set(self.now.monotonic, group, bytes),
             Command::HealthChanged => self.evacuate_if_unfit(),
             Command::Status(layout, reply) => _ = reply.send(self.status(&layout)),
