@@ -66,6 +66,9 @@ impl Replica {
         } else if stored == bytes {
             // The last chunk was stored while there was no leader.
             self.install_incoming(now);
+        } else if next_offset == bytes && chunk.end() == bytes && chunk.delegated {
+            // The embedder is still verifying the snapshot, which is no more the delegate's failure than a slow restore is.
+            self.send_snapshot_reply(position, bytes);
         } else if self.followed().is_some()
             || chunk.offset > next_offset
             || chunk.offset == 0 && stored > 0

@@ -131,7 +131,7 @@ impl Replica {
             return;
         }
         if reply.next_offset == snapshot.bytes {
-            // The follower is installing the snapshot, and retransmissions reach it.
+            // The follower is verifying or installing the snapshot, and retransmissions reach it.
             (sending.doublings, sending.last_progress) = (0, received_at);
             return;
         }
