@@ -21,8 +21,11 @@ use kotoba_base::InsertAll as _;
 
 use super::{
     GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MemberRole, MetaCommand, MetaState,
-    NodeId, PartitionId, ReplicaPlace, balance, capacity::Capacities, database::Directory,
-    genesis::META_RING_KEY, tie_breaker::Kind,
+    NodeId, PartitionId, ReplicaPlace, balance,
+    capacity::Capacities,
+    database::{Directory, LayoutId},
+    genesis::META_RING_KEY,
+    tie_breaker::Kind,
 };
 use crate::{GroupIdExt as _, PeerIdExt as _};
 use kotoba_consensus::raft::{GroupId, PeerId};
@@ -43,6 +46,8 @@ pub struct Plan<'a> {
     databases: BTreeMap<GroupId, Vec<PeerId>>,
     /// The learners of the groups whose databases have a number of read replicas.
     secondaries: BTreeMap<GroupId, Vec<PeerId>>,
+    /// The layouts that a repartitioning has replaced. They are deleted within a minute, so moving them would be wasted.
+    retired: BTreeSet<LayoutId>,
 }
 
 /// A group's target placement.
@@ -92,6 +97,7 @@ impl<'a> Plan<'a> {
             balanced: Vec::new(),
             databases: BTreeMap::new(),
             secondaries: BTreeMap::new(),
+            retired: BTreeSet::new(),
         }
     }
 
@@ -101,7 +107,8 @@ impl<'a> Plan<'a> {
     pub fn with_directory(state: &'a MetaState, absent: &BTreeSet<PeerId>, directory: &Directory) -> Self {
         let mut plan = Self::of_genesis(state, absent);
         plan.databases = plan.database_targets(directory);
-        Self { secondaries: plan.secondary_targets(directory), ..plan }
+        let retired = directory.all().flat_map(|(_, database)| &database.retired).map(|(layout, _)| *layout);
+        Self { secondaries: plan.secondary_targets(directory), retired: retired.insert_all(), ..plan }
     }
 
     fn of_genesis(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
@@ -141,6 +148,12 @@ impl<'a> Plan<'a> {
             self.state.active().map(|(peer, _)| (peer, self.state.moves_at(peer))).insert_all();
         let mut commands = Vec::new();
         for group in &self.state.map.groups {
+            if group.is_settled()
+                && !group.group.is_control()
+                && self.retired.contains(&LayoutId::of(group.group))
+            {
+                continue;
+            }
             let target = self.target(group.group);
             let next =
                 if group.is_settled() { next_target(group, &target) } else { cancel_pending(group, &target) };

@@ -139,6 +139,26 @@ fn a_name_is_free_only_after_the_seal_and_an_id_never() {
 }
 
 #[test]
+fn a_leaving_node_waits_for_a_retired_layout_instead_of_moving_it() {
+    use DatabaseCommand::{Finish, Pause, Repartition, Switch};
+    let (mut cluster, id, target) = (Cluster::new(4), DatabaseId::DEFAULT, LayoutId(1));
+    let repartition = Repartition(id, cluster.layout(5, Some(CopySource::Own(LayoutId::GENESIS))));
+    let switch = Switch { target, epoch: SealEpoch(1), kept_until: 100, inheritance: None };
+    for command in [repartition, Pause(target, SealEpoch(0)), switch, Finish(id, SealEpoch(2))] {
+        assert!(cluster.change(command));
+    }
+    let leaving = cluster.voters(GroupId(1))[0];
+    let node_id = cluster.0.state().members[&leaving].node.clone();
+    cluster.0.apply(&MetaCommand::AssignRole { node_id, role: MemberRole::Leaving, copies_min: 1 }.encode());
+    let plan = Plan::with_directory(cluster.0.state(), cluster.0.absent(), &cluster.0.directory());
+    let moved = Vec::from_iter(plan.next_commands().into_iter().filter_map(|command| match command {
+        MetaCommand::Place { group, .. } if group != GroupId::META => Some(LayoutId::of(group)),
+        _ => None,
+    }));
+    assert!(moved.contains(&target) && !moved.contains(&LayoutId::GENESIS), "{moved:?}");
+}
+
+#[test]
 fn a_resumed_database_is_not_switched_by_its_former_coordinator() {
     use DatabaseCommand::{Finish, Pause, Repartition, Resume, Switch};
     let (mut cluster, id, target) = (Cluster::new(3), DatabaseId::DEFAULT, LayoutId(1));
