@@ -1,10 +1,15 @@
 //! A database without a stated partition count begins with one, and is repartitioned when more nodes can share it.
 
-use std::time::Duration;
+use std::{
+    io::Read as _,
+    process::{Command, Stdio},
+    time::Duration,
+};
 
 use kotoba_db_cluster::{client::Client, query::Value};
 
 use crate::{
+    command::{Killed, without_settings},
     harness::{AUTOMATIC, Cluster, WAIT_TIMEOUT, eventually},
     history::{rows, start_alone},
     load::Load,
@@ -108,5 +113,31 @@ async fn a_cursor_within_a_commit_outlives_repartitionings() {
             assert_eq!(rows(&client, &rest).await, all[read..]);
         }
     }
+    cluster.finish();
+}
+
+/// The export stalls on its full pipe: among the nodes, and then among the relationships.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_outlives_repartitionings() {
+    let (cluster, client) = start_alone(9, "").await;
+    let create = "UNWIND range(1, 2000) AS i WITH i, reduce(text = '', j IN range(1, 30) | text + '0123456789') AS text \
+                  CREATE ({i: i, text: text})-[:R {i: i, text: text}]->()";
+    rows(&client, create).await;
+    let expected = cluster.export().await;
+    let mut command = Command::new(crate::program());
+    without_settings(
+        command.args(["export", "--endpoints", &cluster.nodes[0].address]).stdout(Stdio::piped()),
+    );
+    let mut export = Killed(command.spawn().unwrap());
+    let (mut pipe, mut exported) = (export.0.stdout.take().unwrap(), String::new());
+    for (bytes, partitions) in [(100_000, 14), (950_000, 4)] {
+        (&mut pipe).take(bytes).read_to_string(&mut exported).unwrap();
+        rows(&client, &format!("ALTER DATABASE neo4j SET OPTION partitions {partitions}")).await;
+    }
+    pipe.read_to_string(&mut exported).unwrap();
+    assert!(export.0.wait().unwrap().success());
+    let mut lines = Vec::from_iter(exported.lines().map(crate::checks::canonical));
+    lines.sort();
+    assert!(lines.iter().eq(&expected), "{} lines of {}", lines.len(), expected.len());
     cluster.finish();
 }

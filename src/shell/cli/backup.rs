@@ -34,7 +34,7 @@ use tonic::Streaming;
 
 use super::{
     args::BackupArgs,
-    connect::connect,
+    connect::{connect, is_repartitioned},
     databases::{self, Further},
     history, output,
     progress::Progress,
@@ -136,9 +136,7 @@ async fn save_database(
             Ok(saved) => return Ok(saved),
             Err(error) => error,
         };
-        let has_switched = error.what().contains(&*repartitioned().what())
-            || client.refresh().await.is_ok_and(|cluster| cluster.partition_count != partitions);
-        if !has_switched {
+        if !is_repartitioned(&client, partitions, &error).await {
             return Err(error);
         }
         output::message("the database was repartitioned: the backup begins again");

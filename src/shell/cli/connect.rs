@@ -83,6 +83,12 @@ pub(super) fn partition(number: Option<u32>) -> Option<PartitionId> {
     number.map(PartitionId)
 }
 
+/// Whether a request has failed because the database no longer has so many partitions.
+pub(super) async fn is_repartitioned(client: &Client, partitions: u32, error: &ClusterError) -> bool {
+    error.what().contains(&*kotoba_rpc::net::database::repartitioned().what())
+        || client.refresh().await.is_ok_and(|cluster| cluster.partition_count != partitions)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,34 +4,29 @@
 mod cypher;
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;
+mod pages;
 #[cfg(feature = "parquet")]
 mod parquet;
 mod scan;
 mod table;
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::HashSet,
     io::{self, BufWriter, Write},
     mem::take,
     process::ExitCode,
 };
 
-use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use kotoba_base::{
-    hashed,
-    limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
-};
-use kotoba_client::{Client, ReadFrom, v1};
-use kotoba_graph::{Block, Kind, Marks, Properties, json::properties_to_text};
-use kotoba_placement::PartitionId;
+use kotoba_base::{hashed, limits::LABEL_BYTES_MAX};
+use kotoba_client::v1;
+use kotoba_graph::{Kind, Marks, Properties, json::properties_to_text};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::{convert::properties_from_wire, entities::marks_from_wire},
 };
 use serde_json::json;
-use tokio::sync::mpsc;
 
+use self::pages::Scan;
 #[cfg(feature = "parquet")]
 pub(super) use self::parquet::LOSSES_KEY;
 use super::{
@@ -40,12 +35,6 @@ use super::{
     history, output,
     progress::Count,
 };
-
-/// The largest page that a response may hold.
-const PAGE: u32 = ANSWER_ENTITIES_MAX as u32;
-/// Partitions that are read ahead of the one being written.
-const READ_AHEAD_PARTITIONS: usize = 3;
-const BLOCKS_IN_FLIGHT: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Format {
@@ -88,112 +77,25 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
     } else {
         history::call(&client, "CALL db.timestamp()", []).await?["timestamp"].as_u64()
     };
-    let partitions = client.partitions().await?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
     // Nodes come first, because edges name their ends by key and an end may be in any partition.
     let mut names = Names::default();
     let mut table = (args.format == Format::Csv).then(table::Table::new).transpose()?;
     let mut progress = Count::new("nodes and edges read");
     for kind in [Kind::Node, Kind::Edge] {
-        let mut scans = (0..partitions).map(|partition| {
-            Scan {
-                client: client.clone(),
-                partition: PartitionId(partition),
-                kind,
-                from: from.clone(),
-                snapshot,
+        let write = |line: Line| {
+            progress.add(1);
+            match (&mut table, args.format) {
+                (Some(table), _) => table.add(line, &mut names),
+                (None, Format::Apoc) => output::whole(line.write_apoc(&mut names, &mut out)),
+                (None, _) => output::whole(line.write(&mut names, &mut out)),
             }
-            .begin()
-        });
-        let mut ahead: VecDeque<Pages> = scans.by_ref().take(READ_AHEAD_PARTITIONS).collect();
-        while let Some(mut pages) = ahead.pop_front() {
-            ahead.extend(scans.next());
-            while let Some(page) = pages.recv().await {
-                let page = page?;
-                progress.add(page.len());
-                for line in page {
-                    match (&mut table, args.format) {
-                        (Some(table), _) => table.add(line, &mut names)?,
-                        (None, Format::Apoc) => output::whole(line.write_apoc(&mut names, &mut out))?,
-                        (None, _) => output::whole(line.write(&mut names, &mut out))?,
-                    }
-                }
-            }
-        }
+        };
+        Scan { client: client.clone(), kind, from: from.clone(), snapshot }.run(write).await?;
     }
     table.map_or(Ok(()), |table| table.write(&mut out))?;
     output::whole(out.flush())?;
     Ok(ExitCode::SUCCESS)
-}
-
-type Pages = mpsc::Receiver<Result<Vec<Line>, ClusterError>>;
-
-/// One partition, page by page.
-struct Scan {
-    client: Client,
-    partition: PartitionId,
-    kind: Kind,
-    from: ReadFrom,
-    /// `None`: each page is an eventual read of a replica, which needs no majority.
-    snapshot: Option<u64>,
-}
-
-impl Scan {
-    async fn page(&self, at: Bytes) -> Result<v1::ScanResponse, ClusterError> {
-        let mut page = match self.snapshot {
-            Some(snapshot) => {
-                self.client.scan_snapshot(self.partition, self.kind, at, PAGE, snapshot).await?
-            }
-            None => self.client.scan_kind(self.partition, self.kind, at, PAGE, self.from.clone()).await?,
-        };
-        // Only an edge's first block has its key.
-        let changed = page
-            .entities
-            .iter()
-            .filter(|entity| entity.kind == Kind::Edge.name() && entity.version != entity.cid);
-        let key_of = |cid: String| async move {
-            let first = self
-                .client
-                .block_or_outline(&cid, ReadFrom { partition: Some(self.partition), ..self.from.clone() })
-                .await?;
-            Ok::<_, ClusterError>((
-                cid,
-                first.and_then(|block| Block::decode_with_marks(&block).ok()?.1.edge_key),
-            ))
-        };
-        let mut keys = stream::iter(Vec::from_iter(changed.map(|edge| edge.cid.clone())))
-            .map(key_of)
-            .buffer_unordered(BLOCKS_IN_FLIGHT);
-        while let Some((cid, key)) = keys.try_next().await? {
-            if let Some(key) = key {
-                page.marks.entry(cid).or_default().edge_key = key;
-            }
-        }
-        Ok(page)
-    }
-
-    /// Reads ahead in a background task.
-    fn begin(self) -> Pages {
-        let (pages, read) = mpsc::channel(1);
-        kotoba_runtime::spawn(async move {
-            let mut resume = Some(Bytes::new());
-            while let Some(at) = resume.take() {
-                let page = self.page(at).await;
-                let page = page.and_then(|mut page| {
-                    resume = (!page.done).then_some(page.resume);
-                    page.entities
-                        .into_iter()
-                        .map(|entity| Line::of(page.marks.remove(&entity.cid), entity))
-                        .collect()
-                });
-                // The receiver is dropped when an export fails.
-                if pages.send(page).await.is_err() {
-                    return;
-                }
-            }
-        });
-        read
-    }
 }
 
 /// The exported names of nodes: the key, or else the CID. A name that is already taken gets the CID as a suffix, so all are unique.
