@@ -78,6 +78,11 @@ pub trait Environment: Debug + Send + Sync {
         Box::pin(async {})
     }
 
+    /// Whether there is no projection, and scanning a label in the store is quicker than building one.
+    fn prefers_store_scan(&self, _label: &str) -> bool {
+        false
+    }
+
     /// A transaction has taken a later start timestamp.
     fn on_moved(&self, _attempt: Attempt, _timestamp: Timestamp) {}
 }

@@ -192,7 +192,14 @@ impl Transaction {
             ProjectionWait::Statement
         };
         let projection = match self.snapshot.projection() {
-            None => self.environment.await_projection(self.timestamp(), wait(benefit)).await,
+            None => {
+                let is_cheap = benefit == Benefit::Large
+                    && statement
+                        .only_scanned_label()
+                        .is_some_and(|label| self.environment.prefers_store_scan(label));
+                let wait = wait(if is_cheap { Benefit::Small } else { benefit });
+                self.environment.await_projection(self.timestamp(), wait).await
+            }
             own => own,
         };
         let bytes_max =

@@ -168,6 +168,12 @@ impl Statement {
         self.bound.benefit
     }
 
+    /// The label, if it reads nothing of the graph but one scan of the nodes with that label.
+    #[doc(hidden)]
+    pub fn only_scanned_label(&self) -> Option<&str> {
+        crate::plan::only_scanned_label(&self.bound.plan)
+    }
+
     /// Whether it has `IN TRANSACTIONS`.
     #[doc(hidden)]
     pub fn commits_in_batches(&self) -> bool {

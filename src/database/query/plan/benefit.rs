@@ -49,6 +49,17 @@ impl Benefit {
     }
 }
 
+/// The label, if a plan reads nothing of the graph but one scan of the nodes with that label.
+pub(crate) fn only_scanned_label(plan: &[Operator]) -> Option<&str> {
+    let [Operator::Match(pattern), rest @ ..] = plan else { return None };
+    let [node] = &pattern.nodes[..] else { return None };
+    let reads_more = !pattern.relationships.is_empty()
+        || !pattern.subqueries.is_empty()
+        || plan[0].plans().into_iter().any(|inner| of_patterns(inner) != Benefit::None)
+        || of_patterns(rest) != Benefit::None;
+    node.labels.first().map(|label| &**label).filter(|_| !reads_more)
+}
+
 fn of_patterns(plan: &[Operator]) -> Benefit {
     let of_operator = |operator: &Operator| {
         let own = match operator {

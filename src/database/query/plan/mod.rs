@@ -28,6 +28,7 @@ mod statistics;
 use std::{collections::BTreeSet, sync::Arc};
 
 pub use self::benefit::Benefit;
+pub(crate) use self::benefit::only_scanned_label;
 pub use self::describe::Description;
 pub(crate) use crate::plan::{
     describe::describe,
