@@ -140,7 +140,7 @@ pub struct ClientRequest {
     /// The marks of a new entity. An update adds the labels. From feature level 4 on, and not with EVENTUAL.
     #[prost(message, optional, tag = "9")]
     pub marks: ::core::option::Option<Marks>,
-    /// An update that changes nothing writes no version. From feature level 4 on, and not with EVENTUAL.
+    /// An update that changes nothing writes no version, even if the setting `skip_unchanged_writes` is off. Not with EVENTUAL.
     #[prost(bool, tag = "10")]
     pub if_different: bool,
 }
@@ -1718,6 +1718,9 @@ pub struct ChangesRequest {
     /// Whether the stream stays open when it has caught up.
     #[prost(bool, tag = "2")]
     pub follow: bool,
+    /// Asks for `json_lines` instead of `changes`, which costs both sides far less. Release 0.2.1 ignores it.
+    #[prost(bool, tag = "3")]
+    pub json: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangesResponse {
@@ -1730,6 +1733,9 @@ pub struct ChangesResponse {
     /// There were no further changes. A followed stream says so once a second, with a later cursor.
     #[prost(bool, tag = "3")]
     pub caught_up: bool,
+    /// The changes as the command `changes` prints them: a JSON object and a line feed for each.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub json_lines: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetHistoryRequest {}

@@ -16,10 +16,7 @@ use kotoba_query::{self as query, Map, Value};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::QueryOptions,
-    wire::{
-        errors,
-        json::{AsJson, to_json},
-    },
+    wire::{errors, json::to_json},
 };
 use serde_json::Value as Json;
 
@@ -82,10 +79,9 @@ pub(super) async fn changes(args: ChangesArgs) -> Result<ExitCode, ClusterError>
     let saved = args.cursor_file.as_deref().map(read_cursor).transpose()?.flatten();
     let mut changes = connect(args.connect).await?.changes(saved.or(args.from).as_deref(), args.follow);
     let printing = async {
-        let mut text = Vec::new();
         loop {
-            let page = match changes.next().await {
-                Ok(Some(page)) => page,
+            let text = match changes.next_json().await {
+                Ok(Some(text)) => text,
                 Ok(None) => return Ok(ExitCode::SUCCESS),
                 Err(error) if args.follow && errors::is_transient(&error) => {
                     output::message(&format!("the feed waits: {}", error.what()));
@@ -93,11 +89,6 @@ pub(super) async fn changes(args: ChangesArgs) -> Result<ExitCode, ClusterError>
                 }
                 Err(error) => return Err(error),
             };
-            text.clear();
-            for change in &page {
-                serde_json::to_writer(&mut text, &AsJson(change)).expect("every value has a JSON form");
-                text.push(b'\n');
-            }
             // The cursor must not advance past changes that were not written out.
             if let Err(error) = io::stdout().write_all(&text).and_then(|()| io::stdout().flush()) {
                 return output::whole(Err(error)).map(|()| ExitCode::SUCCESS);

@@ -29,7 +29,7 @@ pub(super) enum LogFormat {
 impl LogFormat {
     /// Installs the logger, unless an embedding program has its own.
     pub(super) fn begin(self) {
-        // `lsm_tree::tree` warns that a small cache shard cannot hold a whole filter, although the store partitions its filters.
+        // These libraries read the tables of earlier releases. `lsm_tree::tree` warns needlessly of the migration's small cache.
         let filter = EnvFilter::try_from_env("KOTOBA_LOG")
             .unwrap_or_else(|_| EnvFilter::new("info,fjall=warn,lsm_tree=warn,lsm_tree::tree=error"))
             .add_directive(format!("{ALWAYS}=info").parse().expect("a target and a level"));

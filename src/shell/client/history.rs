@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kotoba_db_cluster_proto::v1;
 use kotoba_query::Map;
 use kotoba_rpc::{
     error::ClusterError,
-    wire::{errors, statements::values},
+    wire::{errors, json::write_line, statements::values},
 };
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Streaming;
@@ -23,6 +24,7 @@ pub struct Changes {
     client: Client,
     cursor: String,
     follows: bool,
+    wants_json: bool,
     is_finished: bool,
     /// With its node's address.
     stream: Option<(String, Streaming<v1::ChangesResponse>)>,
@@ -37,6 +39,7 @@ impl Client {
             client: self.clone(),
             cursor: from.unwrap_or_default().to_owned(),
             follows,
+            wants_json: false,
             is_finished: false,
             stream: None,
         }
@@ -79,14 +82,35 @@ impl Changes {
     /// [`ErrorCode::Expired`](kotoba_rpc::error::ErrorCode::Expired) if changes after the cursor were garbage-collected. Other errors if no
     /// node served the feed within the client's deadline; the call may then be retried.
     pub async fn next(&mut self) -> Result<Option<Vec<Map>>, ClusterError> {
+        Ok(self.next_page(false).await?.map(|(changes, _)| changes))
+    }
+
+    /// Like [`Self::next`], with a line of JSON for each change. That is much cheaper for a consumer that only passes them on.
+    ///
+    /// # Errors
+    /// Like [`Self::next`].
+    pub async fn next_json(&mut self) -> Result<Option<Vec<u8>>, ClusterError> {
+        let Some((changes, lines)) = self.next_page(true).await? else { return Ok(None) };
+        let mut lines = Vec::from(lines);
+        // A node that is not upgraded yet sends maps.
+        for change in &changes {
+            write_line(&mut lines, change.iter().map(|(name, value)| (&**name, value)));
+        }
+        Ok(Some(lines))
+    }
+
+    async fn next_page(&mut self, wants_json: bool) -> Result<Option<(Vec<Map>, Bytes)>, ClusterError> {
+        if std::mem::replace(&mut self.wants_json, wants_json) != wants_json {
+            self.stream = None;
+        }
         let mut failing_since = None;
         while !self.is_finished {
             match self.receive().await {
-                Ok(v1::ChangesResponse { changes, cursor, caught_up }) => {
+                Ok(v1::ChangesResponse { changes, json_lines, cursor, caught_up }) => {
                     let changes =
                         changes.into_iter().map(|change| values(change.entries)).collect::<Result<_, _>>()?;
                     (self.cursor, self.is_finished) = (cursor, caught_up && !self.follows);
-                    return Ok(Some(changes));
+                    return Ok(Some((changes, json_lines)));
                 }
                 Err(error) => {
                     self.stream = None;
@@ -106,7 +130,11 @@ impl Changes {
             Some(stream) => stream,
             none => {
                 let (client, address) = (&self.client, self.client.serving_node().await?);
-                let request = v1::ChangesRequest { from: self.cursor.clone(), follow: self.follows };
+                let request = v1::ChangesRequest {
+                    from: self.cursor.clone(),
+                    follow: self.follows,
+                    json: self.wants_json,
+                };
                 let mut service = client.shared.channels.history(&address)?;
                 let stream = client.call_once(CallKind::Read, &address, service.changes(request)).await?;
                 none.insert((address, stream))

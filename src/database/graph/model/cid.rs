@@ -77,6 +77,14 @@ impl Cid {
         bytes
     }
 
+    /// Lends the text form, without allocating.
+    #[doc(hidden)]
+    pub fn with_text<T>(self, borrow: impl FnOnce(&str) -> T) -> T {
+        let mut text = [b'b'; 1 + TEXT_CHARACTERS];
+        BASE32.encode_mut(&self.to_bytes(), &mut text[1..]);
+        borrow(std::str::from_utf8(&text).expect("base32 is ASCII"))
+    }
+
     /// Reads the binary form.
     ///
     /// # Errors
@@ -96,9 +104,7 @@ impl Cid {
 
 impl fmt::Display for Cid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = [b'b'; 1 + TEXT_CHARACTERS];
-        BASE32.encode_mut(&self.to_bytes(), &mut text[1..]);
-        f.pad(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
+        self.with_text(|text| f.pad(text))
     }
 }
 

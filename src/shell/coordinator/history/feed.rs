@@ -181,7 +181,7 @@ pub(crate) fn text(text: &str) -> Value {
 }
 
 pub(crate) fn element_id(identity: [u8; 32]) -> Value {
-    text(&Cid::from_digest(identity).to_string())
+    Cid::from_digest(identity).with_text(text)
 }
 
 fn kind_of(entity: &Found) -> Value {

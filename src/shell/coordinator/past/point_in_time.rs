@@ -19,6 +19,8 @@ use crate::{history::refusal, manager::TransactionManager};
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 const CURSOR: &str = "cursor";
+/// The largest encoded position, with its checksum.
+const CURSOR_BYTES: usize = 64;
 /// Characters of the cluster's id in a cursor.
 const CLUSTER_CHARACTERS: usize = 8;
 
@@ -128,9 +130,12 @@ fn short(cluster: &str) -> String {
 
 /// A position as consumers keep it.
 pub fn cursor(position: FeedPosition, cluster: &str) -> String {
-    let mut bytes = postcard::to_vec(&position).expect("plain data always encodes");
+    let mut bytes = postcard::serialize_with_flavor(&position, Vec::with_capacity(CURSOR_BYTES))
+        .expect("plain data always encodes");
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
-    format!("{CURSOR}:{}:{}", short(cluster), BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
+    let mut text = BASE32_NOPAD.encode(&bytes);
+    text.make_ascii_lowercase();
+    [CURSOR, &short(cluster), &text].join(":")
 }
 
 pub(crate) fn datetime(micros: u64) -> Value {

@@ -28,6 +28,13 @@ pub fn to_json(value: &Value) -> Json {
     serde_json::to_value(AsJson(value)).expect("every value has a JSON form")
 }
 
+/// Appends an object with these members, and a line feed.
+pub fn write_line<'v>(out: &mut Vec<u8>, members: impl IntoIterator<Item = (&'v str, &'v Value)>) {
+    let members = members.into_iter().map(|(name, value)| (name, AsJson(value)));
+    serde_json::Serializer::new(&mut *out).collect_map(members).expect("every value has a JSON form");
+    out.push(b'\n');
+}
+
 /// Serializes a value or a part of one like [`to_json`], with sorted keys, and without building a tree.
 #[derive(Debug)]
 pub struct AsJson<'v, T>(pub &'v T);

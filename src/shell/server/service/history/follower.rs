@@ -1,6 +1,10 @@
 //! Streams the change feed to one gRPC client, within the node's memory budget.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use kotoba_coordinator::{
     TransactionManager,
@@ -13,9 +17,10 @@ use kotoba_coordinator::{
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::history::{ChangeEvent, FeedPosition};
 use kotoba_isolation::memory::Reservation;
+use kotoba_query::Value;
 use kotoba_rpc::{
     error::ClusterError,
-    wire::{errors, statements::datum},
+    wire::{errors, json::write_line, statements::datum},
 };
 use prost::Message as _;
 use tokio::{
@@ -37,15 +42,23 @@ const RESPONSE_COPIES: usize = 3;
 /// Responses that the channel and the transport hold for a client that does not read.
 const RESPONSES_IN_FLIGHT: usize = 2;
 
+/// The positions of the columns in the order of their names, which is that of a JSON object's members.
+static SORTED_COLUMNS: LazyLock<[usize; CHANGE_COLUMNS.len()]> = LazyLock::new(|| {
+    let mut columns = std::array::from_fn(|column| column);
+    columns.sort_by_key(|column| CHANGE_COLUMNS[*column]);
+    columns
+});
+
 /// The responses from a position on.
 pub(super) fn start(
     manager: Arc<TransactionManager>,
     position: FeedPosition,
     follows: bool,
+    wants_json: bool,
 ) -> ReceiverStream<Result<v1::ChangesResponse, Status>> {
     let (responses, stream) = mpsc::channel(1);
     let (feed, events, sent, sent_at) = Default::default();
-    let mut follower = Follower { manager, position, feed, events, sent, follows, sent_at };
+    let mut follower = Follower { manager, position, feed, events, sent, follows, wants_json, sent_at };
     kotoba_runtime::spawn(async move {
         loop {
             let permit = if let Ok(permit) = timeout(STALL_MAX, responses.reserve()).await {
@@ -80,12 +93,13 @@ struct Follower {
     events: VecDeque<ChangeEvent>,
     sent: VecDeque<Reservation>,
     follows: bool,
+    wants_json: bool,
     sent_at: Option<Instant>,
 }
 
 impl Follower {
     async fn next(&mut self) -> Result<v1::ChangesResponse, ClusterError> {
-        let (cluster, mut changes, mut bytes) = (self.manager.cluster_id(), Vec::new(), 0);
+        let (cluster, mut page) = (self.manager.cluster_id(), Page::default());
         let memory = loop {
             let feed = match &mut self.feed {
                 Some(feed) => feed,
@@ -104,19 +118,14 @@ impl Follower {
             }
             let anchors = self.manager.anchors().await;
             while let Some(event) = self.events.front() {
-                let fields = CHANGE_COLUMNS.iter().zip(change_row(event, &cluster, &anchors)?);
-                let change = v1::DatumMap {
-                    entries: fields.map(|(name, value)| ((*name).to_owned(), datum(&value))).collect(),
-                };
-                let size = change.encoded_len();
-                if bytes + size > RESPONSE_BYTES_MAX && !changes.is_empty() {
+                let row = change_row(event, &cluster, &anchors)?;
+                if !(if self.wants_json { page.add_line(&row) } else { page.add_map(&row) }) {
                     break;
                 }
-                (self.position, bytes) = (event.position, bytes + size);
-                changes.push(change);
+                self.position = event.position;
                 self.events.pop_front();
             }
-            break Some(feed.reserve(RESPONSE_COPIES * bytes)?);
+            break Some(feed.reserve(RESPONSE_COPIES * page.bytes)?);
         };
         if self.sent.len() == RESPONSES_IN_FLIGHT || memory.is_none() {
             self.sent.pop_front();
@@ -124,9 +133,41 @@ impl Follower {
         self.sent.extend(memory);
         self.sent_at = Some(Instant::now());
         Ok(v1::ChangesResponse {
-            caught_up: changes.is_empty(),
-            changes,
+            caught_up: page.bytes == 0,
+            changes: page.maps,
+            json_lines: page.lines.into(),
             cursor: point_in_time::cursor(self.position, &cluster),
         })
+    }
+}
+
+/// The changes of one response. Adding one returns false if it does not fit.
+#[derive(Default)]
+struct Page {
+    maps: Vec<v1::DatumMap>,
+    lines: Vec<u8>,
+    bytes: usize,
+}
+
+impl Page {
+    fn add_map(&mut self, row: &[Value]) -> bool {
+        let fields = CHANGE_COLUMNS.iter().zip(row).map(|(name, value)| ((*name).to_owned(), datum(value)));
+        let change = v1::DatumMap { entries: fields.collect() };
+        let fits = self.grow_to(self.bytes + change.encoded_len());
+        self.maps.extend(fits.then_some(change));
+        fits
+    }
+
+    fn add_line(&mut self, row: &[Value]) -> bool {
+        write_line(&mut self.lines, SORTED_COLUMNS.map(|column| (CHANGE_COLUMNS[column], &row[column])));
+        let fits = self.grow_to(self.lines.len());
+        self.lines.truncate(self.bytes);
+        fits
+    }
+
+    fn grow_to(&mut self, bytes: usize) -> bool {
+        let fits = bytes <= RESPONSE_BYTES_MAX || self.bytes == 0;
+        self.bytes = if fits { bytes } else { self.bytes };
+        fits
     }
 }

@@ -54,13 +54,13 @@ impl Services {
         request: Request<v1::ChangesRequest>,
     ) -> Result<ResponseStream<v1::ChangesResponse>, ClusterError> {
         let (serving, permit) = (self.serving()?, Permit::of(&request));
-        let (v1::ChangesRequest { from, follow }, manager) =
+        let (v1::ChangesRequest { from, follow, json }, manager) =
             (request.into_inner(), Arc::clone(&serving.transactions));
         manager.drain.admit()?;
         let from =
             (!from.is_empty()).then(|| manager.point_in_time(&Value::String(from.into()))).transpose()?;
         let position = History::of(&manager).feed_start(from).await?;
-        let responses = follower::start(manager, position, follow);
+        let responses = follower::start(manager, position, follow, json);
         // A client that keeps its stream open does not keep the node from stopping.
         let commands = serving.router.handle.commands.clone();
         Ok(self
