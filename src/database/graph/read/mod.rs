@@ -269,8 +269,13 @@ pub fn lives(
     node: Cid,
     generation: Generation,
 ) -> Result<bool, StoreError> {
-    let ended = view.get(&rows::ended_key(group, node))?;
-    Ok(ended.map_or(Ok(Generation::FIRST), |row| rows::parse_ended_row(&row))? == generation)
+    Ok(known_generation(view, group, node)? == generation)
+}
+
+/// The generation of a node that is known to be stored, or [`Generation::NONE`] while it is deleted.
+fn known_generation(view: &dyn ReadView, group: GroupId, node: Cid) -> Result<Generation, StoreError> {
+    let ended = view.get(&rows::cid_key(group, rows::ENDED, node))?;
+    ended.map_or(Ok(Generation::FIRST), |row| rows::parse_ended_row(&row))
 }
 
 /// The number of nodes from which one scan of the ended generations is cheaper than a lookup for each.

@@ -10,6 +10,9 @@ use bytes::Bytes;
 
 use super::{Error, key::shared_bytes};
 
+/// Most keys are shorter, so a cursor allocates once.
+const KEY_BYTES: usize = 96;
+
 /// Encodes a block.
 pub(super) struct BlockBuilder {
     bytes: Vec<u8>,
@@ -127,6 +130,8 @@ impl BlockCursor {
             .split_last_chunk()
             .and_then(|(rest, count)| rest.len().checked_sub(4 * u32::from_le_bytes(*count) as usize));
         (self.end, self.block, self.row) = (end.ok_or_else(malformed)?, block, 0..0);
+        self.key.clear();
+        self.key.reserve(KEY_BYTES);
         Ok(())
     }
 

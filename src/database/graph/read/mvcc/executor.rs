@@ -257,7 +257,11 @@ impl Executor<'_> {
         let generation = match self.source {
             Some((last, generation)) if last == source => generation,
             _ => {
-                let generation = self.reader.node(source)?.and_then(|node| node.head.living());
+                // The table of ended nodes is far smaller than that of all nodes, but has no history.
+                let generation = match self.hints.sees_all {
+                    true => Some(crate::read::known_generation(self.view, self.group, source)?),
+                    false => self.reader.node(source)?.and_then(|node| node.head.living()),
+                };
                 self.source = Some((source, generation));
                 generation
             }
