@@ -70,6 +70,9 @@ impl FeatureLevel {
     #[doc(hidden)]
     pub const AUTOMATIC_PARTITIONS: Self = Self::LINEAGE;
 
+    /// A single update that changes nothing adds no version by default.
+    pub const UNCHANGED_UPDATES: Self = Self::LINEAGE;
+
     /// The lowest level that can hold a partition's backup. A restore drops the records of staged commits without reading them,
     /// and change rows start afresh.
     #[doc(hidden)]

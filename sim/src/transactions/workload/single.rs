@@ -4,7 +4,7 @@ use kotoba_db_cluster::{
     graph::{
         Change, Cid, Command, GraphError, GraphOperation, Marks, Operation, OperationDetails,
         read::target::{TargetCheck, TargetState},
-        single::{Extras, Report},
+        single::{Extras, IfUnchanged, Report},
     },
     txn::{Timestamp, WriteScope},
 };
@@ -107,7 +107,8 @@ async fn submit(client: &Client, id: OperationId, single: &Single, after: Timest
     let command = Command::execute(ticket.client(), ticket.id, ticket.acked_below, operation);
     let command = command.expect("the client id is short").encode();
     let if_different = matches!(single.action, Action::Update { if_different: true, .. });
-    let mut extras = Extras { after, marks, if_different, breaks_constraint: false };
+    let if_unchanged = IfUnchanged::requested(if_different);
+    let mut extras = Extras { after, marks, if_unchanged, breaks_constraint: false };
     let mut backoff = 20;
     loop {
         let payload = if extras == Extras::default() { command.clone() } else { extras.before(&command) };

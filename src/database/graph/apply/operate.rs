@@ -21,7 +21,7 @@ use crate::{
         guard::{self, Deferred, DeferredEdge},
         rows::{self, Creation},
         session::{Admission, Sessions},
-        single::{Extras, Report},
+        single::{Extras, IfUnchanged, Report},
         stored::{Next, Stored},
     },
 };
@@ -281,7 +281,7 @@ impl Applying<'_> {
         marks.labels.extend(extras.marks.labels.iter().cloned());
         changes.apply_to(&mut properties);
         let next = (properties, marks);
-        if extras.if_different && next == content(&entity.block)? {
+        if extras.if_unchanged != IfUnchanged::Write && next == content(&entity.block)? {
             return Ok(Ok(Done::new(cid, entity.version(), Change::Unchanged)));
         }
         self.append(entity, Some(next))

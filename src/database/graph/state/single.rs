@@ -27,17 +27,36 @@ pub struct Extras {
     pub after: Timestamp,
     /// The marks of a new entity. An update adds the labels.
     pub marks: Marks,
-    /// An update that changes nothing writes no version.
-    pub if_different: bool,
+    pub if_unchanged: IfUnchanged,
     /// A check found a constraint violation, which becomes the outcome unless there is one already.
     pub breaks_constraint: bool,
+}
+
+/// What an update does that changes nothing. The first two are encoded like the boolean that earlier levels have here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IfUnchanged {
+    /// It adds a version.
+    #[default]
+    Write,
+    /// It adds none, at the client's request.
+    Skip,
+    /// It adds none, by the cluster's setting. That may change between a request and its retry. From feature level 11.
+    SkipBySetting,
+}
+
+impl IfUnchanged {
+    /// For a request's `if_different`.
+    #[must_use]
+    pub const fn requested(if_different: bool) -> Self {
+        if if_different { Self::Skip } else { Self::Write }
+    }
 }
 
 impl Extras {
     /// Whether the operation means the same without them.
     #[must_use]
     pub fn are_optional(&self) -> bool {
-        self.marks.is_empty() && !self.if_different && !self.breaks_constraint
+        self.marks.is_empty() && self.if_unchanged == IfUnchanged::Write && !self.breaks_constraint
     }
 
     /// Checks that they are valid for this operation.
@@ -82,10 +101,11 @@ impl Extras {
 
     /// The fingerprint covers the client's arguments, but not what a node adds to a retry.
     pub(crate) fn fingerprint(&self, operation: Fingerprint) -> Fingerprint {
-        if self.marks.is_empty() && !self.if_different {
+        let if_different = self.if_unchanged == IfUnchanged::Skip;
+        if self.marks.is_empty() && !if_different {
             return operation;
         }
-        let arguments = command::prefixed(KIND_EXTRAS, &(&self.marks, self.if_different), &operation);
+        let arguments = command::prefixed(KIND_EXTRAS, &(&self.marks, if_different), &operation);
         *blake3::hash(&arguments).as_bytes().first_chunk().expect("a hash has 32 bytes")
     }
 }

@@ -37,7 +37,8 @@ impl<V: Send + 'static> Driver<V> {
     /// Whether this node's replica follows, and may have entries that another one lacks.
     pub(super) fn keeps_log_as_follower(&self, group: GroupId) -> bool {
         let own = self.shared.peer;
-        let follows = self.replicas.node().replica(group).is_some_and(|it| it.role().role != RoleKind::Leader);
+        let follows =
+            self.replicas.node().replica(group).is_some_and(|it| it.role().role != RoleKind::Leader);
         let may_lag =
             |peer: PeerId| peer != own && !peer.is_witness_of(group) && self.connections.may_lag(peer);
         follows

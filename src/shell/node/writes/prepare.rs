@@ -1,14 +1,18 @@
 //! Turns a client's request into a log entry: validates it, canonicalizes it and finds its partition.
 
 use bytes::Bytes;
-use kotoba_base::limits::CLIENT_ID_BYTES_MAX;
+use kotoba_base::{level::FeatureLevel, limits::CLIENT_ID_BYTES_MAX};
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use kotoba_graph::{
-    Cid, Generation, GraphOperation, RequestId, RoutingKey, commit::Preamble, routing_key, single::Extras,
+    Cid, Generation, GraphOperation, RequestId, RoutingKey,
+    commit::Preamble,
+    routing_key,
+    single::{Extras, IfUnchanged},
 };
-use kotoba_placement::PartitionId;
+use kotoba_placement::{PartitionId, Register};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
+    types::settings::ClusterSettings,
     wire::{convert, entities::marks_from_wire, marks},
 };
 use kotoba_txn::Timestamp;
@@ -173,7 +177,7 @@ impl Router {
         let extras = Extras {
             after: Timestamp(request.after),
             marks: request.marks.map(marks_from_wire).unwrap_or_default(),
-            if_different: request.if_different,
+            if_unchanged: IfUnchanged::requested(request.if_different),
             breaks_constraint: false,
         };
         marks::check(&extras, &operation)?;
@@ -200,11 +204,26 @@ impl Router {
     /// known before the target of an edge was read.
     pub(super) fn entry(&self, write: &Write, command: Bytes, checked: Timestamp) -> Bytes {
         let known = self.known();
-        let entry = match known.max(write.extras.after.min(known.stride_end())) {
-            Timestamp::ZERO if write.extras.are_optional() => command,
-            after => Extras { after, ..write.extras.clone() }.before(&command),
-        };
+        let (after, if_unchanged) =
+            (known.max(write.extras.after.min(known.stride_end())), self.if_unchanged(write));
+        let extras = Extras { after, if_unchanged, ..write.extras.clone() };
+        let entry =
+            if after == Timestamp::ZERO && extras.are_optional() { command } else { extras.before(&command) };
         Preamble { user: &write.user, known: checked, is_batch: false }.before(entry)
+    }
+
+    fn if_unchanged(&self, Write { operation, extras, .. }: &Write) -> IfUnchanged {
+        let shared = &self.handle.shared;
+        let settings =
+            || ClusterSettings::decode(shared.default_database.registers().get(Register::Settings));
+        let follows_setting = extras.if_unchanged == IfUnchanged::Write
+            && matches!(operation, GraphOperation::UpdateNode { .. } | GraphOperation::UpdateEdge { .. })
+            && shared.level() >= FeatureLevel::UNCHANGED_UPDATES;
+        if follows_setting && settings().skips_unchanged_writes() {
+            IfUnchanged::SkipBySetting
+        } else {
+            extras.if_unchanged
+        }
     }
 
     pub(super) fn need(&self, write: &Write) -> Need {

@@ -1,5 +1,6 @@
 //! Feature level 4: reports of single operations, constraint enforcement, and snapshot cuts.
 
+use crate::single::IfUnchanged;
 use kotoba_store::graph_store::{Batch, clear_prefix};
 
 use super::*;
@@ -72,13 +73,35 @@ fn operations_and_their_retries_report_their_effect() {
     ];
     for later in [0, 100] {
         for (id, (operation, change)) in (1..).zip(steps.clone()) {
-            let (_, report) =
-                partition.single(id, operation, &Extras { if_different: true, ..after(id + later) });
+            let (_, report) = partition.single(
+                id,
+                operation,
+                &Extras { if_unchanged: IfUnchanged::Skip, ..after(id + later) },
+            );
             assert_eq!((report.change, report.number), (Some(change), Timestamp(id)));
         }
     }
     assert_eq!((partition.seen(john, 3), partition.seen(john, 4)), (Some(Value::Null), Some(Value::Int(1))));
     assert_eq!(partition.single(1, create_node("John"), &labelled()).0, Err(GraphError::RequestReused));
+}
+
+#[test]
+fn a_retry_gets_its_outcome_whatever_the_setting_for_unchanged_writes_has_become() {
+    let (mut partition, john) = (Partition::current(), node_cid("John"));
+    let mut change = |id, operation, if_unchanged| {
+        let (outcome, report) = partition.single(id, operation, &Extras { if_unchanged, ..after(id) });
+        outcome.map(|_| report.change)
+    };
+    change(1, create_node("John"), IfUnchanged::Write).unwrap();
+    for (id, if_unchanged, expected) in [
+        (2, IfUnchanged::SkipBySetting, Change::Changed),
+        (3, IfUnchanged::SkipBySetting, Change::Unchanged),
+        (3, IfUnchanged::Write, Change::Unchanged),
+        (4, IfUnchanged::Write, Change::Changed),
+        (4, IfUnchanged::SkipBySetting, Change::Changed),
+    ] {
+        assert_eq!(change(id, update_node(john, "x", 1), if_unchanged), Ok(Some(expected)), "{id}");
+    }
 }
 
 #[test]
