@@ -281,7 +281,17 @@ impl Applying<'_> {
         marks.labels.extend(extras.marks.labels.iter().cloned());
         changes.apply_to(&mut properties);
         let next = (properties, marks);
-        if extras.if_unchanged != IfUnchanged::Write && next == content(&entity.block)? {
+        let is_skipped = match extras.if_unchanged {
+            IfUnchanged::Write => false,
+            IfUnchanged::Skip => next == content(&entity.block)?,
+            IfUnchanged::SkipBySetting => {
+                // `0.0` equals `-0.0`, so only the encodings show that the update changes nothing.
+                let encode = |properties| crate::NodeBlock { key: None, properties }.encode().ok();
+                let current = content(&entity.block)?;
+                next == current && encode(next.0.clone()) == encode(current.0)
+            }
+        };
+        if is_skipped {
             return Ok(Ok(Done::new(cid, entity.version(), Change::Unchanged)));
         }
         self.append(entity, Some(next))

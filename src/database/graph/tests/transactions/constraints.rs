@@ -1,9 +1,9 @@
 //! Feature level 4: reports of single operations, constraint enforcement, and snapshot cuts.
 
-use crate::single::IfUnchanged;
 use kotoba_store::graph_store::{Batch, clear_prefix};
 
 use super::*;
+use crate::single::IfUnchanged;
 use crate::{
     read::{
         Page, by_keys,
@@ -101,6 +101,22 @@ fn a_retry_gets_its_outcome_whatever_the_setting_for_unchanged_writes_has_become
         (4, IfUnchanged::SkipBySetting, Change::Changed),
     ] {
         assert_eq!(change(id, update_node(john, "x", 1), if_unchanged), Ok(Some(expected)), "{id}");
+    }
+}
+
+#[test]
+fn the_sign_of_a_zero_is_a_change_by_default() {
+    let (mut partition, john) = (Partition::current(), node_cid("John"));
+    partition.single(1, create_node("John"), &after(1)).0.unwrap();
+    for (id, zero, expected) in
+        [(2, 0.0, Change::Changed), (3, -0.0, Change::Changed), (4, -0.0, Change::Unchanged)]
+    {
+        let mut update = update_node(john, "x", 0);
+        if let GraphOperation::UpdateNode { changes, .. } = &mut update {
+            changes.set.insert("x".into(), Value::Float(zero));
+        }
+        let extras = Extras { if_unchanged: IfUnchanged::SkipBySetting, ..after(id) };
+        assert_eq!(partition.single(id, update, &extras).1.change, Some(expected), "{id}");
     }
 }
 
