@@ -140,6 +140,11 @@ impl BlockCursor {
         &self.key
     }
 
+    #[inline]
+    pub(super) const fn is_at_first_row(&self) -> bool {
+        self.row.start == 0
+    }
+
     /// `None` is a tombstone.
     #[inline]
     pub(super) fn value(&self) -> Option<&[u8]> {

@@ -1,13 +1,16 @@
 //! Runs the compactions that the [scheduler](super::schedule) chooses.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use super::{
     Error, Store,
     cursor::{MergingCursor, ScanRange},
     lock,
     manifest::Manifest,
-    run::Run,
+    run::{Run, Table},
     schedule::{Action, RUNS_DUE, Task},
     throttle::CompactionThrottle,
     writer::Writer,
@@ -15,6 +18,11 @@ use super::{
 
 /// A compaction may fill the disk before it fails, so its retries back off exponentially, up to this many pauses.
 const RETRY_PAUSES_MAX: u32 = 256;
+/// A merge rewrites the tables below this share of its input, so that the manifest does not fill with small ones. The share is clamped to
+/// the two sizes.
+const KEPT_TABLE_SHARE: u64 = 256;
+const KEPT_TABLE_BYTES_MIN: u64 = 128 << 10;
+const KEPT_TABLE_BYTES_MAX: u64 = 1 << 20;
 
 impl Store {
     /// Compacts until nothing is due, or other threads have the runs that are.
@@ -102,10 +110,17 @@ impl Store {
     ) -> Result<Option<Arc<Run>>, Error> {
         let mut cursor = MergingCursor::new(&self.files, task.family, &task.runs, ScanRange::default())?;
         let (mut keys, mut tombstones) = (0, 0);
-        while let Some((key, value)) = cursor.row() {
+        let kept_bytes_min =
+            (task.bytes() / KEPT_TABLE_SHARE).clamp(bound!(KEPT_TABLE_BYTES_MIN, 128), KEPT_TABLE_BYTES_MAX);
+        loop {
             if self.is_closing.load(Relaxed) {
                 return Err(Error::Io { action: "merge", cause: "the store is closing".to_owned() });
             }
+            if let Some(table) = cursor.skip_disjoint_table(kept_bytes_min as usize)? {
+                writer.keep(&table)?;
+                continue;
+            }
+            let Some((key, value)) = cursor.row() else { break };
             throttle.step(|| self.read().runs_max().saturating_sub(RUNS_DUE));
             if value.is_some() || !is_bottommost {
                 writer.add(key, value)?;
@@ -115,8 +130,9 @@ impl Store {
         }
         let (rows, overwrites) =
             task.runs.iter().fold((0, 0), |sum, run| (sum.0 + run.rows, sum.1 + run.overwrites));
+        writer.count_kept_rows(rows.saturating_sub(keys + cursor.shadowed_rows));
         let overwrites =
-            if is_bottommost { 0 } else { (overwrites + keys).saturating_sub(rows).max(tombstones) };
+            if is_bottommost { 0 } else { overwrites.saturating_sub(cursor.shadowed_rows).max(tombstones) };
         writer.end_run(task.runs.last().expect("a task has a run").since, overwrites)
     }
 }
@@ -126,7 +142,9 @@ fn replace_runs(manifest: &mut Manifest, task: &Task, output: Option<Arc<Run>>) 
     if !manifest.has(task.group, &task.incarnation) {
         return manifest.retire(task.group, output.iter().flat_map(|run| &run.tables));
     }
-    manifest.retire(task.group, task.tables().filter(|table| task.reads(table)));
+    let place = |table: &Table| (table.file, table.offset);
+    let kept = BTreeSet::from_iter(output.iter().flat_map(|run| &run.tables).map(place));
+    manifest.retire(task.group, task.tables().filter(|table| !kept.contains(&place(table))));
     let runs = manifest.runs_mut(task.group, task.family);
     let start = runs.iter().position(|run| Arc::ptr_eq(run, &task.runs[0])).expect("busy runs stay");
     runs.splice(start..start + task.runs.len(), output);

@@ -137,6 +137,14 @@ impl<'v> RunCursor<'v> {
     }
 }
 
+/// A table that overlaps no other run, so that a merge can keep it.
+pub(super) struct DisjointTable<'v> {
+    pub(super) table: &'v Table,
+    pub(super) first_key: Vec<u8>,
+    /// A key above all of its own.
+    pub(super) end: Vec<u8>,
+}
+
 /// The newest row of each key in some runs of one family, tombstones included.
 pub(super) struct MergingCursor<'v> {
     range: ScanRange<'v>,
@@ -144,6 +152,8 @@ pub(super) struct MergingCursor<'v> {
     cursors: Vec<RunCursor<'v>>,
     /// The cursors that are at a row of the range, each with the prefix of its key. The current one is last.
     queue: Vec<(u64, usize)>,
+    /// The rows so far that a newer run has replaced.
+    pub(super) shadowed_rows: u64,
 }
 
 impl<'v> MergingCursor<'v> {
@@ -156,7 +166,7 @@ impl<'v> MergingCursor<'v> {
     ) -> Result<Self, Error> {
         let prefix = |bound: &[u8]| (family_of(bound) == family).then(|| prefix_of(bound));
         let (low, high) = (prefix(range.start).unwrap_or(0), range.end.and_then(prefix).unwrap_or(u64::MAX));
-        let mut merge = Self { range, cursors: Vec::new(), queue: Vec::new() };
+        let mut merge = Self { range, cursors: Vec::new(), queue: Vec::new(), shadowed_rows: 0 };
         for run in runs.iter().filter(|run| run.overlaps(low, high)) {
             let mut cursor = RunCursor::new(files, run);
             if if range.descending { cursor.seek_before(range.end)? } else { cursor.seek(range.start)? } {
@@ -181,9 +191,43 @@ impl<'v> MergingCursor<'v> {
         while let Some((_, older)) = self.queue.pop_if(|(own, older)| {
             *own == prefix && self.cursors[*older].data.key() == self.cursors[current].data.key()
         }) {
+            self.shadowed_rows += 1;
             self.step(older)?;
         }
         self.step(current)
+    }
+
+    /// Skips the table that begins with the current row, if it has at least `bytes_min` and no tombstone, and overlaps no other run. The
+    /// range must be unbounded and ascending.
+    #[inline]
+    pub(super) fn skip_disjoint_table(
+        &mut self,
+        bytes_min: usize,
+    ) -> Result<Option<DisjointTable<'v>>, Error> {
+        let Some((&(_, current), others)) = self.queue.split_last() else { return Ok(None) };
+        let cursor = &self.cursors[current];
+        let is_candidate = cursor.data.is_at_first_row()
+            && cursor.index.is_at_first_row()
+            && cursor.run.overwrites == 0
+            && cursor.table().bytes() >= bytes_min;
+        if !is_candidate {
+            return Ok(None);
+        }
+        let (table, mut last_block) = (cursor.table(), BlockCursor::default());
+        last_block.open(table.index(cursor.files)?)?;
+        last_block.seek_end();
+        last_block.previous()?;
+        if others.last().is_some_and(|(_, next)| self.cursors[*next].data.key() < last_block.key()) {
+            return Ok(None);
+        }
+        let skipped =
+            DisjointTable { table, first_key: cursor.data.key().into(), end: last_block.key().into() };
+        self.queue.pop();
+        self.cursors[current].index.seek_end();
+        if self.cursors[current].next_block()? {
+            self.enqueue(current);
+        }
+        Ok(Some(skipped))
     }
 
     #[inline]

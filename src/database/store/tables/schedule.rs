@@ -58,8 +58,8 @@ impl Task {
         self.runs.iter().flat_map(|run| &run.tables)
     }
 
-    /// Whether it reads this table of its runs.
-    pub(super) fn reads(&self, table: &Table) -> bool {
+    /// Whether it may read this table of its runs.
+    fn reads(&self, table: &Table) -> bool {
         self.action == Action::Evacuate(table.file) || matches!(self.action, Action::Merge { .. })
     }
 

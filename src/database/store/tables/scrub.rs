@@ -1,6 +1,7 @@
 //! Scrubbing: removes the bytes of some groups' deleted rows from all files, for erasure.
 //!
-//! It merges the runs of those groups. Other groups' tables are only copied, if they share a file with the old runs.
+//! It merges the runs of those groups, which rewrites the tables that overlap others. The remaining tables are only copied, if they
+//! share a file with a replaced one.
 
 use std::{fs, io};
 

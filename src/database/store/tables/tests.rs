@@ -431,3 +431,87 @@ fn a_file_that_is_mostly_garbage_is_replaced() {
     drop(tables);
     assert_eq!(scan(&open(directory.path()).view(), &ScanRange::default()), Ok(of_group(&all, 3)));
 }
+
+/// Incompressible rows of one family, in the order of their numbers.
+fn ascending(numbers: impl Iterator<Item = u64>) -> Map {
+    let row = |number: u64| {
+        let mut value = vec![0; 8000];
+        blake3::Hasher::new().update(&number.to_le_bytes()).finalize_xof().fill(&mut value);
+        ([&[0, 0, 0, 1, 7][..], &number.to_be_bytes()].concat(), value)
+    };
+    numbers.map(row).collect()
+}
+
+fn table_ids(tables: &Tables) -> BTreeSet<u64> {
+    let version = tables.store.version();
+    let runs = version.manifest.groups.values().flat_map(|group| group.runs());
+    runs.flat_map(|run| &run.tables).map(|table| table.id).collect()
+}
+
+/// Flushes rows whose keys are new.
+fn flush_fresh(tables: &Tables, rows: &Map) {
+    let values = Vec::from_iter(rows.values().map(|value| Bytes::copy_from_slice(value)));
+    let rows =
+        rows.keys().zip(&values).map(|(key, value)| Row { key, value: Some(Value::of(value)), fresh: true });
+    tables.commit(rows).expect("the store is healthy");
+    tables.store.flush();
+}
+
+#[test]
+fn sorted_rows_are_written_once_and_an_erasure_rewrites_only_their_table() {
+    let (directory, mut all) = (tempfile::tempdir().unwrap(), ascending(0..120));
+    let tables = open(directory.path());
+    (0..6).for_each(|part| flush_fresh(&tables, &ascending(20 * part..20 * part + 20)));
+    let flushed = table_ids(&tables);
+    tables.merge_now();
+    assert_eq!((tables.runs_max(), table_ids(&tables)), (1, flushed.clone()));
+
+    let (key, value) = all.remove_entry(ascending(40..41).keys().next().unwrap()).unwrap();
+    commit(&tables, &Map::new(), &ascending(40..41)).unwrap();
+    assert!(scrub(&tables, 1, 1) && !is_in_a_file(directory.path(), &value[..32]));
+    assert_eq!(table_ids(&tables).intersection(&flushed).count(), 5);
+    let manifest = fs::read(directory.path().join(manifest::FILE)).unwrap();
+    assert!(!manifest.windows(key.len() - 4).any(|window| window == &key[4..]));
+    drop(tables);
+    assert_eq!(scan_group(&open(directory.path()), 1), Ok(all));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    /// Ranges of keys touch, overlap and enclose each other, and some are too small to be kept.
+    #[test]
+    fn merges_that_keep_tables_match_an_ordered_map(
+        flushes in vec((0_u64..12, 0_u64..2, 1_u64..30, 0_u8..4, any::<bool>()), 3..12),
+    ) {
+        let directory = tempfile::tempdir().unwrap();
+        let (tables, mut model) = (open(directory.path()), Map::new());
+        for (slot, shift, count, kind, merges) in flushes {
+            let first = 20 * slot + shift;
+            let mut rows = ascending(first..first + if kind == 1 { 20 } else { count });
+            if kind == 0 {
+                flush(&tables, &Map::new(), &rows);
+                model.retain(|key, _| !rows.contains_key(key));
+            } else {
+                rows.retain(|key, _| !model.contains_key(key));
+                flush_fresh(&tables, &rows);
+                model.extend(rows);
+            }
+            if merges {
+                tables.merge_now();
+            }
+        }
+        prop_assert!(scrub(&tables, 1, 1));
+        let version = tables.store.version();
+        let rows = version.manifest.groups.values().flat_map(|group| group.runs()).map(|run| run.rows);
+        prop_assert_eq!(rows.sum::<u64>(), model.len() as u64);
+        for number in 0..260_u64 {
+            let [start, end] = [number, number + 2].map(|number| [&[0, 0, 0, 1, 7][..], &number.to_be_bytes()].concat());
+            prop_assert!(tables.get(&start).unwrap().as_deref() == model.get(&start).map(Vec::as_slice));
+            for descending in [false, true] {
+                let found = scan(&tables.view(), &ScanRange { start: &start, end: Some(&end), descending }).unwrap();
+                prop_assert!(found.iter().eq(model.range(start.clone()..end.clone())));
+            }
+        }
+    }
+}

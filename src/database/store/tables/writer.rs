@@ -11,6 +11,7 @@ use std::{
 use super::{
     Error,
     block::{BlockBuilder, put_varint},
+    cursor::DisjointTable,
     files::{FileGuard, FileId, Files},
     filter::{self, PAGE_BYTES, Probe},
     frame::{self, Address},
@@ -124,7 +125,7 @@ impl Writer {
     /// Adds a row to the current run. Its keys must ascend, and have one family.
     #[inline]
     pub(super) fn add(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), Error> {
-        if self.run.rows == 0 || self.data.len() >= bound!(BLOCK_BYTES, 128) {
+        if self.probes.is_empty() || self.data.len() >= bound!(BLOCK_BYTES, 128) {
             self.begin_block(key).map_err(failed)?;
         }
         self.data.add(key, value);
@@ -133,10 +134,35 @@ impl Writer {
         Ok(())
     }
 
+    /// Adds an existing table to the current run, without reading or moving it. [`Self::count_kept_rows`] counts its rows.
+    pub(super) fn keep(
+        &mut self,
+        DisjointTable { table, first_key, end }: &DisjointTable<'_>,
+    ) -> Result<(), Error> {
+        self.close_table().map_err(failed)?;
+        let start = self.start_of_table(first_key).into();
+        self.run.tables.push(Table { start, ..(*table).clone() });
+        self.run.bounds[1] = prefix_of(end).to_be_bytes();
+        Ok(())
+    }
+
+    pub(super) const fn count_kept_rows(&mut self, rows: u64) {
+        self.run.rows += rows;
+    }
+
+    /// The [start](Table::start) of a table that follows no open one.
+    fn start_of_table<'k>(&mut self, first_key: &'k [u8]) -> &'k [u8] {
+        if !self.run.tables.is_empty() {
+            return first_key;
+        }
+        self.run.bounds[0] = prefix_of(first_key).to_be_bytes();
+        &[]
+    }
+
     fn begin_block(&mut self, key: &[u8]) -> io::Result<()> {
-        let mut separator = &[][..];
-        if self.run.rows == 0 {
-            self.run.bounds[0] = prefix_of(key).to_be_bytes();
+        let separator;
+        if self.probes.is_empty() {
+            separator = self.start_of_table(key);
         } else {
             assert!(self.data.last_key() < key, "the keys of a run ascend");
             separator = &key[..=shared_bytes(self.data.last_key(), key)];
@@ -195,15 +221,22 @@ impl Writer {
         Ok(())
     }
 
-    /// Ends the current run. `None`: it has no row.
-    pub(super) fn end_run(&mut self, since: u64, overwrites: u64) -> Result<Option<Arc<Run>>, Error> {
-        if self.run.rows == 0 {
-            return Ok(None);
+    /// Ends the open table, if there is one, behind its last row.
+    fn close_table(&mut self) -> io::Result<()> {
+        if self.probes.is_empty() {
+            return Ok(());
         }
         self.run.bounds[1] = prefix_of(self.data.last_key()).to_be_bytes();
-        self.end_block(&[self.data.last_key(), &[0]].concat())
-            .and_then(|()| self.end_table())
-            .map_err(failed)?;
+        self.end_block(&[self.data.last_key(), &[0]].concat())?;
+        self.end_table()
+    }
+
+    /// Ends the current run. `None`: it has no row.
+    pub(super) fn end_run(&mut self, since: u64, overwrites: u64) -> Result<Option<Arc<Run>>, Error> {
+        self.close_table().map_err(failed)?;
+        if self.run.tables.is_empty() {
+            return Ok(None);
+        }
         self.uncompressed = 0;
         self.run.tables.shrink_to_fit();
         Ok(Some(Arc::new(Run { since, overwrites, ..take(&mut self.run) })))
