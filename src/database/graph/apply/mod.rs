@@ -172,13 +172,21 @@ impl GraphMachine {
     /// [`StoreError::NoState`] if the store has no complete state of the group.
     pub fn open<S: GraphStore>(store: &S, group: GroupId) -> Result<Self, StoreError> {
         migrate::run(store, group)?;
+        // Only below that level can a released program have written to the store.
+        if rows::applied(store, group)?.is_some()
+            && level::level_of(store, group)? < FeatureLevel::NUMERIC_IDS
+        {
+            numeric_id::backfill(store, group)?;
+        }
+        Self::open_imported(store, group)
+    }
+
+    /// Like [`GraphMachine::open`], for a state that this program has just imported, which needs no migration.
+    #[doc(hidden)]
+    pub fn open_imported<S: GraphStore>(store: &S, group: GroupId) -> Result<Self, StoreError> {
         let (defined, reports) = (Defined::of(store, group)?, Vec::new());
         let applied = rows::applied(store, group)?.ok_or(StoreError::NoState(group.0))?;
         let level = level::level_of(store, group)?;
-        // Only below that level can a released program have written to the store.
-        if level < FeatureLevel::NUMERIC_IDS {
-            numeric_id::backfill(store, group)?;
-        }
         let (clock, sessions) = (transaction::clock_of(store, group)?, Sessions::load(store, group)?);
         let (live_nodes, answers) = (LiveNodeCache::default(), Vec::new());
         let locked = transaction::count_locked(store, group)?;

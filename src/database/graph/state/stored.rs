@@ -38,8 +38,8 @@ impl Rows for Batch {
         self.write(key, row, Known::Absent);
     }
 
-    fn set(&mut self, key: &[u8], row: &[&[u8]], _: bool) {
-        self.write(key, row, Known::Nothing);
+    fn set(&mut self, key: &[u8], row: &[&[u8]], is_new: bool) {
+        self.write(key, row, if is_new { Known::Absent } else { Known::Nothing });
     }
 
     fn unset(&mut self, key: &[u8]) {

@@ -16,7 +16,7 @@ pub(super) fn activate<S: GraphStore>(
     level: FeatureLevel,
     catalogue: &Catalogue,
 ) -> Result<Position, ClusterError> {
-    let mut machine = GraphMachine::open(store, partition.group())?;
+    let mut machine = GraphMachine::open_imported(store, partition.group())?;
     let constraints = catalogue.unpublished().map(|constraints| constraints.entry());
     for (index, entry) in (saved.index.0 + 1..).zip([level_entry(level)].into_iter().chain(constraints)) {
         machine.apply_batch(store, &[(Index(index), saved.term, &entry)])?;
