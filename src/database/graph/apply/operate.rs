@@ -283,8 +283,10 @@ impl Applying<'_> {
         let next = (properties, marks);
         let is_skipped = match extras.if_unchanged {
             IfUnchanged::Write => false,
-            IfUnchanged::Skip => next == content(&entity.block)?,
-            IfUnchanged::SkipBySetting => {
+            IfUnchanged::Skip if self.level < FeatureLevel::UNCHANGED_UPDATES => {
+                next == content(&entity.block)?
+            }
+            IfUnchanged::Skip | IfUnchanged::SkipBySetting => {
                 // `0.0` equals `-0.0`, so only the encodings show that the update changes nothing.
                 let encode = |properties| crate::NodeBlock { key: None, properties }.encode().ok();
                 let current = content(&entity.block)?;

@@ -105,18 +105,25 @@ fn a_retry_gets_its_outcome_whatever_the_setting_for_unchanged_writes_has_become
 }
 
 #[test]
-fn the_sign_of_a_zero_is_a_change_by_default() {
-    let (mut partition, john) = (Partition::current(), node_cid("John"));
-    partition.single(1, create_node("John"), &after(1)).0.unwrap();
-    for (id, zero, expected) in
-        [(2, 0.0, Change::Changed), (3, -0.0, Change::Changed), (4, -0.0, Change::Unchanged)]
-    {
-        let mut update = update_node(john, "x", 0);
-        if let GraphOperation::UpdateNode { changes, .. } = &mut update {
-            changes.set.insert("x".into(), Value::Float(zero));
+fn the_sign_of_a_zero_is_a_change() {
+    for if_unchanged in [IfUnchanged::Skip, IfUnchanged::SkipBySetting] {
+        let bench = Bench::at_level(FeatureLevel::UNCHANGED_UPDATES);
+        let (mut partition, john) = (Partition { bench, requests: 0 }, node_cid("John"));
+        partition.single(1, create_node("John"), &after(1)).0.unwrap();
+        for (id, zero, expected) in
+            [(2, 0.0, Change::Changed), (3, -0.0, Change::Changed), (4, -0.0, Change::Unchanged)]
+        {
+            let mut update = update_node(john, "x", 0);
+            if let GraphOperation::UpdateNode { changes, .. } = &mut update {
+                changes.set.insert("x".into(), Value::Float(zero));
+            }
+            let extras = Extras { if_unchanged, ..after(id) };
+            assert_eq!(
+                partition.single(id, update, &extras).1.change,
+                Some(expected),
+                "{if_unchanged:?} {id}"
+            );
         }
-        let extras = Extras { if_unchanged: IfUnchanged::SkipBySetting, ..after(id) };
-        assert_eq!(partition.single(id, update, &extras).1.change, Some(expected), "{id}");
     }
 }
 
