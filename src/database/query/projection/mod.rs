@@ -278,6 +278,13 @@ impl Projection {
     }
 
     fn find_node_in(&self, nodes: &Table, node: NodeId) -> Option<DenseId> {
+        let prefix = identity_prefix(node);
+        let first =
+            self.by_identity.interpolate(prefix).filter(|entry| entry >> 32 == prefix >> 32)? as DenseId;
+        if *nodes.identity(first) == node.0 {
+            return Some(first);
+        }
+        // Several identities begin with these bytes.
         let id = *self.by_identity.get(self.identity_rank(nodes, node))? as DenseId;
         (*nodes.identity(id) == node.0).then_some(id)
     }

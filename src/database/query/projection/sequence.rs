@@ -205,6 +205,19 @@ impl<T: Clone> Sequence<T> {
     }
 }
 
+impl Sequence<u64> {
+    /// The first of the sorted items that is not below `key`. The leaf is searched by interpolation, so evenly spread items such as hashes
+    /// cost two cache misses there, where a binary search costs six.
+    pub(crate) fn interpolate(&self, key: u64) -> Option<u64> {
+        let (_, items) = self.leaf_with_partition_point(|item| *item < key);
+        let (first, last) = (*items.first()?, *items.last()?);
+        let step = ((last - first) / items.len() as u64).max(1);
+        let guess = (key.saturating_sub(first) / step).min(items.len() as u64) as usize;
+        let below = items[..guess].iter().rposition(|item| *item < key);
+        items[below.map_or(0, |below| below + 1)..].iter().copied().find(|item| *item >= key)
+    }
+}
+
 impl<T: Clone> Child<T> {
     fn refresh(&mut self, start: usize) {
         (self.end, self.last) = (start + self.tree.len(), self.tree.last().clone());
@@ -237,6 +250,18 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn interpolation_finds_what_a_binary_search_finds(
+            mut items in proptest::collection::vec((any::<u64>(), 0_u32..64).prop_map(|(bits, shift)| bits >> shift), 0..200),
+            size in 2_usize..100,
+        ) {
+            items.sort_unstable();
+            let sequence = Sequence::from_sorted(&items, PageSize::new(size));
+            for key in items.iter().flat_map(|item| [item.wrapping_sub(1), *item, item.wrapping_add(1)]).chain([0, u64::MAX]) {
+                prop_assert_eq!(sequence.interpolate(key), items.get(items.partition_point(|item| *item < key)).copied());
+            }
+        }
+
         #[test]
         fn every_version_equals_a_sorted_vector(
             mut model in proptest::collection::vec(any::<u8>(), 0..20),

@@ -327,10 +327,11 @@ impl Executor<'_> {
 
     /// Adds an entity, deleted or not. An edge counts as deleted with its source.
     pub(crate) fn add_as_seen(&mut self, of: u32, stored: &Stored) -> Result<(), StoreError> {
-        let is_live = stored.head.target.is_none() || self.is_source_live(stored)?;
+        let has_lost_source =
+            stored.head.target.is_some() && !stored.head.deleted && !self.is_source_live(stored)?;
         self.add(of, stored)?;
         if let Some(found) = self.response.found.last_mut() {
-            found.deleted |= !is_live;
+            found.deleted |= has_lost_source;
         }
         Ok(())
     }

@@ -22,6 +22,9 @@ use crate::{
     },
 };
 
+/// The usual size of an encoded [`VersionChange`] without its blocks.
+const VERSION_CHANGE_BYTES: usize = 48;
+
 /// A read of history below the reader's timestamp. From feature level 9.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryQuery {
@@ -319,11 +322,10 @@ impl Executor<'_> {
             source_generation: version.head.target.map_or(0, |ends| ends.source_generation.0),
             authorship: authorship?,
         };
-        self.push(
-            0,
-            version,
-            postcard::to_vec(&(&change, &change.authorship)).expect("plain data always encodes"),
-        )
+        let bytes = VERSION_CHANGE_BYTES + change.after.len() + change.before.as_ref().map_or(0, Vec::len);
+        let encoded =
+            postcard::serialize_with_flavor(&(&change, &change.authorship), Vec::with_capacity(bytes));
+        self.push(0, version, encoded.expect("plain data always encodes"))
     }
 
     pub(crate) fn is_beyond_end(&self, key: &[u8]) -> bool {
