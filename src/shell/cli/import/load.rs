@@ -121,6 +121,11 @@ pub(super) trait Sink {
     fn implied(&mut self, node: NewNode) -> Result<(), ClusterError>;
 
     fn edge(&mut self, edge: Record<Ends>) -> Result<(), ClusterError>;
+
+    /// Finishes what it has put off. It must follow the last file.
+    fn flush(&mut self) -> Result<(), ClusterError> {
+        Ok(())
+    }
 }
 
 /// All files of an import.

@@ -46,7 +46,7 @@ pub(super) use self::{
 use self::{
     args::{Missing, Options},
     existing_edges::{Existing, ExistingEdges},
-    load::{END_MISSING, Ends, Files, Load, Skipped},
+    load::{END_MISSING, Ends, Files, Load, Sink as _, Skipped},
     rejects::Rejects,
     spill_map::key_hash,
     spools::Spools,
@@ -181,6 +181,7 @@ pub(super) async fn import_text(
     let (mut load, options, mut nodes) = (Load::new(Spools::new()?), Options::default(), Vec::new());
     load.begin("the graph".to_owned());
     formats::json::read(&Text::of(&mut text.as_bytes())?, &options, &mut load)?;
+    load.sink.flush()?;
     let report = import(client, &mut load, &options).await?;
     for name in load.sink.names.read()? {
         let (_, name) = name?;

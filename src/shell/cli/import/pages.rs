@@ -12,6 +12,9 @@ use std::{
 use super::spill_map::KeyHash;
 
 const PAGE_BYTES: usize = 4096;
+/// A batch of lookups reads up to so many pages at once, across gaps that cost less than a system call.
+const WINDOW_PAGES: u64 = 32;
+const GAP_PAGES_MAX: u64 = 3;
 const HEAD_BYTES: usize = 1 + size_of::<KeyHash>();
 
 type Page = [u8; PAGE_BYTES];
@@ -32,7 +35,33 @@ impl Pages {
     pub(super) fn get<T>(&self, hash: KeyHash, read: impl FnOnce(&[u8]) -> T) -> io::Result<Option<T>> {
         let mut page = [0; PAGE_BYTES];
         self.read(number_of(hash, self.bits), &mut page)?;
-        Ok(records(&page).find(|(its, _)| *its == hash).map(|(_, value)| read(value)))
+        Ok(find(&page, hash).map(read))
+    }
+
+    /// Looks up many hashes, each with a tag, and reads each page once. `on_found` receives the tags and the values.
+    pub(super) fn get_many(
+        &self,
+        mut wanted: Vec<(KeyHash, usize)>,
+        mut on_found: impl FnMut(usize, &[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let number = |(hash, _): &(KeyHash, usize)| number_of(*hash, self.bits);
+        let are_near = |one: &_, next: &_| {
+            number(next) - number(one) <= GAP_PAGES_MAX
+                && number(one) / WINDOW_PAGES == number(next) / WINDOW_PAGES
+        };
+        wanted.sort_unstable_by_key(number);
+        let mut window = Vec::new();
+        for near in wanted.chunk_by(are_near) {
+            let first = number(&near[0]);
+            let count = (number(&near[near.len() - 1]) - first + 1) as usize;
+            window.resize(window.len().max(count), [0; PAGE_BYTES]);
+            self.file.read_exact_at(window[..count].as_flattened_mut(), first * PAGE_BYTES as u64)?;
+            for entry @ (hash, tag) in near {
+                find(&window[(number(entry) - first) as usize], *hash)
+                    .map_or(Ok(()), |value| on_found(*tag, value))?;
+            }
+        }
+        Ok(())
     }
 
     /// Sets values of different hashes, which come in ascending order: each page is written once.
@@ -79,6 +108,10 @@ fn number_of(hash: KeyHash, bits: u32) -> u64 {
     u128::from_be_bytes(hash).unbounded_shr(u128::BITS - bits) as u64
 }
 
+fn find(page: &Page, hash: KeyHash) -> Option<&[u8]> {
+    records(page).find(|(its, _)| *its == hash).map(|(_, value)| value)
+}
+
 fn records(mut rest: &[u8]) -> impl Iterator<Item = (KeyHash, &[u8])> {
     std::iter::from_fn(move || {
         let record = rest.split_off(..usize::from(*rest.first()?))?;
@@ -116,6 +149,19 @@ mod tests {
             map.append(&mut values);
             for hash in (0..3000).map(of) {
                 assert_eq!(pages.get(hash, <[u8]>::to_vec).unwrap().as_ref(), map.get(&hash));
+            }
+            for step in [1, 40, 700] {
+                let (wanted, mut found) =
+                    ((0..3000).step_by(step).map(|number| (of(number), number)), BTreeMap::new());
+                let add = |number, value: &[u8]| {
+                    found.insert(number, value.to_vec());
+                    Ok(())
+                };
+                pages.get_many(wanted.clone().collect(), add).unwrap();
+                assert_eq!(
+                    found,
+                    wanted.filter_map(|(hash, number)| Some((number, map.get(&hash)?.clone()))).collect()
+                );
             }
         }
         assert!((5..=7).contains(&pages.bits), "{}", pages.bits);

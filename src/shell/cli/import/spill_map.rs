@@ -1,5 +1,7 @@
 //! A map from key hashes to small values, which spills to a file when it outgrows its memory.
 
+use std::io;
+
 use kotoba_base::hashed::HashMap;
 use kotoba_rpc::error::ClusterError;
 use serde::{Serialize, de::DeserializeOwned};
@@ -25,8 +27,17 @@ pub(super) struct SpillMap<T> {
 }
 
 impl<T: Copy + Serialize + DeserializeOwned> SpillMap<T> {
+    /// Whether some entries are in the file, where a lookup costs a system call unless it is one of many.
+    pub(super) fn has_spilled(&self) -> bool {
+        self.older.is_some()
+    }
+
+    pub(super) fn is_in_memory(&self, hash: KeyHash) -> bool {
+        self.index.contains_key(&hash)
+    }
+
     pub(super) fn contains(&self, hash: KeyHash) -> Result<bool, ClusterError> {
-        Ok(self.index.contains_key(&hash) || self.get_older(hash)?.is_some())
+        Ok(self.is_in_memory(hash) || self.get_older(hash)?.is_some())
     }
 
     pub(super) fn get(&self, hash: KeyHash) -> Result<Option<T>, ClusterError> {
@@ -36,13 +47,18 @@ impl<T: Copy + Serialize + DeserializeOwned> SpillMap<T> {
         }
     }
 
-    /// Faster than single lookups, because the cache misses of one pass overlap.
+    /// Faster than single lookups, because the cache misses of one pass overlap, and each page of the file is read once.
     pub(super) fn get_many(&self, hashes: &[KeyHash]) -> Result<Vec<Option<T>>, ClusterError> {
         let positions = Vec::from_iter(hashes.iter().map(|hash| self.index.get(hash)));
         let mut values =
             Vec::from_iter(positions.into_iter().map(|position| Some(self.newest[*position? as usize])));
-        for (value, hash) in values.iter_mut().zip(hashes).filter(|(value, _)| value.is_none()) {
-            *value = self.get_older(*hash)?;
+        if let Some(pages) = &self.older {
+            let missing =
+                hashes.iter().copied().zip(0_usize..).filter(|(_, place)| values[*place].is_none()).collect();
+            let decode = |place: usize, bytes: &[u8]| {
+                postcard::from_bytes(bytes).map(|value| values[place] = Some(value)).map_err(io::Error::other)
+            };
+            pages.get_many(missing, decode).map_err(no_room)?;
         }
         Ok(values)
     }

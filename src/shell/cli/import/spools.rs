@@ -1,5 +1,7 @@
 //! The sink of an online import: it spools the records to temporary files, until they are compared with the cluster and sent.
 
+use std::mem::take;
+
 use kotoba_graph::Cid;
 use kotoba_rpc::error::ClusterError;
 use serde::{Deserialize, Serialize};
@@ -30,8 +32,10 @@ impl Named {
     }
 }
 
-/// Edges whose ends are looked up together.
+/// Edges whose ends are looked up together while all names are in memory.
 const LOOKUP_EDGES: usize = 32;
+/// The memory of a batch of lookups once the names have spilled. A larger batch shares more pages.
+const LOOKUP_BYTES: usize = if cfg!(test) { 2 << 10 } else { 4 << 20 };
 
 /// Pairs each edge with what is known of its source and its target.
 pub(super) fn with_ends(
@@ -39,7 +43,14 @@ pub(super) fn with_ends(
     named: &SpillMap<Named>,
 ) -> impl Iterator<Item = Result<(Record<Ends>, [Named; 2]), ClusterError>> {
     let mut next_chunk = move || {
-        let chunk = edges.by_ref().take(LOOKUP_EDGES).collect::<Result<Vec<_>, _>>()?;
+        let (mut chunk, mut bytes) = (Vec::new(), 0);
+        while bytes < LOOKUP_BYTES
+            && (named.has_spilled() || chunk.len() < LOOKUP_EDGES)
+            && let Some(edge) = edges.next().transpose()?
+        {
+            bytes += size_of_val(&edge) + edge.block.len() + edge.name.from.len() + edge.name.to.len();
+            chunk.push(edge);
+        }
         let known = named.get_many(&Vec::from_iter(chunk.iter().flat_map(|edge| edge.name.hashes())))?;
         let ends = known.as_chunks().0.iter().map(|ends: &[_; 2]| ends.map(Option::unwrap_or_default));
         Ok(Vec::from_iter(chunk.into_iter().zip(ends).map(Ok)))
@@ -58,6 +69,9 @@ pub(super) struct Spools {
     pub(super) named: SpillMap<Named>,
     /// Whether any name is a CID.
     pub(super) has_cids: bool,
+    /// The ends of edges that may be new names, in the order of the files, and their memory.
+    unresolved: Vec<(KeyHash, Place, String)>,
+    unresolved_bytes: usize,
 }
 
 impl Spools {
@@ -69,18 +83,36 @@ impl Spools {
             names: Spool::new()?,
             named: SpillMap::default(),
             has_cids: false,
+            unresolved: Vec::new(),
+            unresolved_bytes: 0,
         })
     }
 
     /// Registers a name, if it is new.
     fn mention(&mut self, place: Place, name: &str) -> Result<KeyHash, ClusterError> {
         let hash = key_hash(name.as_bytes());
+        self.resolve()?;
+        self.register(hash, place, name).map(|()| hash)
+    }
+
+    fn register(&mut self, hash: KeyHash, place: Place, name: &str) -> Result<(), ClusterError> {
         if !self.named.contains(hash)? {
             self.has_cids |= name.parse::<Cid>().is_ok();
             self.names.push(&(place, name.to_owned()))?;
             self.named.set(hash, Named::default())?;
         }
-        Ok(hash)
+        Ok(())
+    }
+
+    /// Registers the new names among the unresolved ones.
+    fn resolve(&mut self) -> Result<(), ClusterError> {
+        if take(&mut self.unresolved_bytes) == 0 {
+            return Ok(());
+        }
+        let unresolved = take(&mut self.unresolved);
+        let known = self.named.get_many(&Vec::from_iter(unresolved.iter().map(|(hash, ..)| *hash)))?;
+        let mut new = unresolved.into_iter().zip(known).filter(|(_, known)| known.is_none());
+        new.try_for_each(|((hash, place, name), _)| self.register(hash, place, &name))
     }
 }
 
@@ -109,10 +141,19 @@ impl Sink for Spools {
     fn edge(&mut self, edge: Record<Ends>) -> Result<(), ClusterError> {
         let [source, target] = edge.name.hashes();
         // Both lookups come first, so that their cache misses overlap.
-        if !(self.named.contains(source)? & self.named.contains(target)?) {
-            self.mention(edge.place, &edge.name.from)?;
-            self.mention(edge.place, &edge.name.to)?;
+        let are_known = [source, target].map(|hash| self.named.is_in_memory(hash));
+        let ends = [(source, &edge.name.from), (target, &edge.name.to)].into_iter().zip(are_known);
+        for ((hash, name), _) in ends.filter(|(_, is_known)| !is_known) {
+            self.unresolved_bytes += size_of::<(KeyHash, Place, String, Option<Named>)>() + name.len();
+            self.unresolved.push((hash, edge.place, name.clone()));
+        }
+        if self.unresolved_bytes >= LOOKUP_BYTES {
+            self.resolve()?;
         }
         self.edges.push(target, &edge)
+    }
+
+    fn flush(&mut self) -> Result<(), ClusterError> {
+        self.resolve()
     }
 }

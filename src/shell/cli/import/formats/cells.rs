@@ -107,6 +107,7 @@ impl Type {
         };
         Ok(match self {
             Self::Text => (text.into(), None),
+            Self::Int if let Ok(number) = text.parse() => (Value::Int(number), None),
             Self::Int => {
                 let digits = digits();
                 (

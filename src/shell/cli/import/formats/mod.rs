@@ -83,6 +83,7 @@ pub(super) fn read_all<S: Sink + 'static>(
         load.begin(name.clone());
         read(path, options, &mut lone, &mut load).map_err(at(name))?;
     }
+    load.sink.flush()?;
     load.rejects.as_mut().map_or(Ok(()), Rejects::flush)?;
     if let Some((name, _)) = load.scripts.first() {
         return match load.scripts.len() == paths.len() {
