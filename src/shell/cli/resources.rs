@@ -86,15 +86,18 @@ impl ResourceArgs {
     }
 }
 
-/// The default tuning, with the storage caches scaled down on a node of less than 1 GiB.
+/// The default tuning is for a node of 1 GiB. A smaller one scales all storage caches down, and a larger one scales the read cache up.
 pub(super) fn default_tuning(limits: &ResourceLimits) -> Tuning {
-    const FULL: u64 = 1 << 30;
-    let memory = limits.memory_bytes.or_else(|| Some(process::memory_limit()?.0)).unwrap_or(FULL);
-    let mut tuning = Tuning::default();
-    for bytes in
-        [&mut tuning.log.cache_bytes, &mut tuning.store.cache_bytes, &mut tuning.store.write_buffer_bytes]
-    {
-        *bytes = *bytes * memory.clamp(FULL / 8, FULL) / FULL;
+    const DEFAULT_MIB: u64 = 1 << 10;
+    const READ_CACHE_SCALE_MAX: u64 = 256;
+    let memory = limits.memory_bytes.or_else(|| Some(process::memory_limit()?.0));
+    let (mib, mut tuning) = (memory.map_or(DEFAULT_MIB, |bytes| bytes >> 20), Tuning::default());
+    for (bytes, scale_max) in [
+        (&mut tuning.log.cache_bytes, 1),
+        (&mut tuning.store.write_buffer_bytes, 1),
+        (&mut tuning.store.cache_bytes, READ_CACHE_SCALE_MAX),
+    ] {
+        *bytes = *bytes * mib.clamp(DEFAULT_MIB / 8, scale_max * DEFAULT_MIB) / DEFAULT_MIB;
     }
     tuning
 }

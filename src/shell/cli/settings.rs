@@ -534,7 +534,7 @@ mod tests {
         assert_eq!(settings.data_dir, Path::new("kotoba-data/n1"));
         assert_eq!((settings.partitions, settings.replication_factor), (None, None));
         assert_eq!(settings.max_feature_level, FeatureLevel::CURRENT);
-        assert_eq!(settings.tuning, Tuning::default());
+        assert_eq!(settings.tuning, default_tuning(&settings.limits));
         assert_eq!(gather(named(".."), &[]).unwrap().data_dir, Path::new("kotoba-data/__"));
     }
 
@@ -602,7 +602,13 @@ mod tests {
         let Settings { limits, tuning, .. } = gather(named("n"), &environment).unwrap();
         assert_eq!((limits.memory_bytes, limits.projection_memory_bytes), (Some(512 << 20), Some(7)));
         assert_eq!(limits.transaction_timeout, Some(Duration::from_secs(120)));
-        assert_eq!(tuning.store.write_buffer_bytes, 32 << 20);
+        assert_eq!((tuning.store.write_buffer_bytes, tuning.store.cache_bytes), (32 << 20, 16 << 20));
+        let with = |memory| gather(named("n"), &[("KOTOBA_MEMORY", memory)]).unwrap().tuning;
+        assert_eq!(with("1GiB"), Tuning::default());
+        for (memory, cache_mib) in [("16GiB", 512), ("4TiB", 8192)] {
+            let store = with(memory).store;
+            assert_eq!((store.write_buffer_bytes, store.cache_bytes), (64 << 20, cache_mib << 20));
+        }
     }
 
     #[test]
