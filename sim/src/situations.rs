@@ -238,6 +238,8 @@ situations! {
     Split = "databases-split",
     /// The copy of a branch was completed.
     Branched = "databases-branched",
+    /// A partition of a branch was founded with the rows of its source.
+    Cloned = "partitions-cloned",
     /// A database took the place of another.
     Replaced = "databases-replaced",
     /// A dropped database was deleted.
@@ -277,6 +279,7 @@ impl Situation {
             Self::Repartitioned
             | Self::Split
             | Self::Branched
+            | Self::Cloned
             | Self::Replaced
             | Self::DatabasePurged
             | Self::Erased

@@ -15,6 +15,7 @@ mod automatic_partitions;
 mod backup;
 mod bad_luck;
 mod bolt;
+mod branches;
 mod bulk_load;
 mod certificates;
 mod checks;

@@ -8,14 +8,16 @@ use kotoba_db_cluster::{
     graph::{history::Retention, level_entry, seal::Seal},
     placement::{
         GenesisMember, Incarnation, LevelCommand, MetaGroup, MetaState, NodeId, PartitionId, Register,
-        database::{ControlState, DatabaseCommand, DatabaseId, Directory, DirectoryChange, LayoutId},
+        database::{
+            ControlState, CopySource, DatabaseCommand, DatabaseId, Directory, DirectoryChange, LayoutId,
+        },
     },
     raft::{GroupId, Index, Term},
     txn::Timestamp,
 };
 use kotoba_error::ClusterError;
 
-use super::{World, network::NODES};
+use super::{World, clones::FirstState, network::NODES};
 use crate::{
     trace::Kind,
     transactions::cluster::{Replica, Response, intact},
@@ -30,6 +32,7 @@ pub(super) struct Cluster {
     pub(super) controls: BTreeMap<DatabaseId, Control>,
     /// By their global ids.
     pub(super) partitions: BTreeMap<GroupId, Partition>,
+    pub(super) clones: Vec<FirstState>,
 }
 
 pub(super) struct Control {
@@ -54,12 +57,12 @@ impl Partition {
                 |index| Replica::target(group, index),
             )
         };
-        let mut partition = Self {
-            leader: found(),
-            follower: found(),
-            first_index: first_index.unwrap_or_default().0 as usize,
-            log: Vec::new(),
-        };
+        Self::founded(first_index.unwrap_or_default(), found)
+    }
+
+    pub(super) fn founded(first_index: Index, found: impl Fn() -> Replica) -> Self {
+        let mut partition =
+            Self { leader: found(), follower: found(), first_index: first_index.0 as usize, log: Vec::new() };
         partition.commit(level_entry(FeatureLevel::CURRENT));
         partition
     }
@@ -99,8 +102,13 @@ impl Cluster {
         let state = MetaState::genesis(&members, GENESIS_PARTITIONS, REPLICATION_FACTOR)
             .expect("the members are distinct");
         let meta = MetaGroup::new(state, FeatureLevel::CURRENT);
-        let mut cluster =
-            Self { meta, directories: Vec::new(), controls: BTreeMap::new(), partitions: BTreeMap::new() };
+        let mut cluster = Self {
+            meta,
+            directories: Vec::new(),
+            controls: BTreeMap::new(),
+            partitions: BTreeMap::new(),
+            clones: Vec::new(),
+        };
         cluster.follow_directory(0);
         cluster
     }
@@ -117,7 +125,14 @@ impl Cluster {
         for (id, _) in directory.all() {
             self.controls.entry(id).or_insert(Control { state: ControlState::EMPTY, origin: None });
         }
-        for group in self.meta.state().map.partitions().map(|descriptor| descriptor.group) {
+        let awaits_founders = |group: GroupId| {
+            directory
+                .copy_to(LayoutId::of(group))
+                .is_some_and(|copy| matches!(copy.source, CopySource::Clone { .. }))
+        };
+        for group in
+            self.meta.state().map.partitions().map(|it| it.group).filter(|group| !awaits_founders(*group))
+        {
             self.partitions
                 .entry(group)
                 .or_insert_with(|| Partition::new(group, directory.first_index(group)));

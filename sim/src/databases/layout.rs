@@ -292,6 +292,13 @@ impl Layout for SimLayout {
         )
     }
 
+    fn is_founded(&self, partition: PartitionId) -> BoxFuture<'_, bool> {
+        let group = self.id.group(partition.group());
+        Box::pin(
+            async move { self.host.send(move |world| Ok(world.found_clone(group))).await.unwrap_or(false) },
+        )
+    }
+
     fn reader(&self, timestamp: Timestamp) -> Box<Transaction> {
         let mut reader = self.begin(timestamp);
         reader.only_reads();
@@ -362,7 +369,9 @@ impl World {
         entry: Bytes,
     ) -> Result<Response, ClusterError> {
         self.trace.event(self.time, layout.0, &entry);
-        Ok(self.cluster.partition(layout, partition)?.commit(entry))
+        let response = self.cluster.partition(layout, partition)?.commit(entry);
+        self.check_late_founders(layout.group(partition.group()));
+        Ok(response)
     }
 }
 

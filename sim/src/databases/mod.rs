@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `executor` | runs the tasks, which share the world |
 //! | `cluster` | the meta group, the control groups and the partitions |
+//! | `clones` | the founders of branches that share their sources' rows |
 //! | `network` | requests, and the faults of messages and nodes |
 //! | `node`, `layout` | the interfaces that the jobs run on |
 //! | `client`, `admin` | the operations |
@@ -16,6 +17,7 @@
 mod admin;
 mod archive;
 mod client;
+mod clones;
 mod cluster;
 mod executor;
 mod layout;
@@ -44,7 +46,7 @@ use crate::{
     trace::{Kind, Trace},
 };
 
-pub(crate) const EXPECTED: [Situation; 13] = [
+pub(crate) const EXPECTED: [Situation; 14] = [
     Situation::Crashed,
     Situation::Paused,
     Situation::WriteAnswered,
@@ -53,6 +55,7 @@ pub(crate) const EXPECTED: [Situation; 13] = [
     Situation::Repartitioned,
     Situation::Split,
     Situation::Branched,
+    Situation::Cloned,
     Situation::Replaced,
     Situation::DatabasePurged,
     Situation::Erased,
@@ -81,6 +84,8 @@ struct Profile {
     lost_objects: u32,
     /// The measuring window of automatic repartitioning. `None`: all partition counts are stated.
     split_window: Option<u64>,
+    /// Per thousand polls, the founders of a clone are not done yet. `None`: no branch is a clone.
+    slow_founders: Option<u32>,
 }
 
 struct World {
@@ -133,6 +138,7 @@ pub(crate) fn run(source: impl Source + 'static, trace: Trace) -> Reading {
         archive_keep: choices.one_of(topic, 10, &[3_600_000, 5_000]),
         lost_objects: choices.one_of(topic, 11, &[0, 0, 40]),
         split_window: choices.one_of(topic, 12, &[None, Some(500), Some(3_000)]),
+        slow_founders: choices.one_of(topic, 13, &[None, None, Some(0), Some(900), Some(900), Some(999)]),
     };
     let world = World {
         time: 0,

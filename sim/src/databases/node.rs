@@ -9,6 +9,7 @@ use kotoba_db_cluster::{
         capacity::{Capacities, Capacity},
         database::{DatabaseId, DatabaseRefusal, Directory, DirectoryChange, LayoutId, NewLayout, Now},
     },
+    raft::PeerId,
 };
 use kotoba_error::ClusterError;
 use kotoba_jobs::{
@@ -161,6 +162,7 @@ impl Node for Host {
             keep_dropped: Duration::from_millis(profile.keep_dropped),
             default_retention: profile.retention.map(Duration::from_millis),
             has_archive: profile.has_archive,
+            clones: profile.slow_founders.is_some(),
             // Only the write rate counts, because the simulated stores have no size.
             split: profile.split_window.map(|window| SplitPolicy {
                 window: Duration::from_millis(window),
@@ -229,6 +231,10 @@ impl Node for Host {
         let room = Capacity { spare_bytes: u64::MAX, ..Capacity::default() };
         let capacities = Capacities(peers.iter().map(|peer| (*peer, room)).collect());
         Some(SteadyNodes { peers, replication_factor: meta.replication_factor, capacities })
+    }
+
+    fn is_fit(&self, _: PeerId) -> bool {
+        true
     }
 
     fn place(&self, meta: &MetaState, partitions: u32, source: Option<Origin>) -> NewLayout {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    placement::database::{CopySource, DatabaseCommand, DatabaseId, Directory, LayoutId},
+    placement::database::{DatabaseCommand, DatabaseId, Directory, LayoutId},
     storage::graph_store::{KeyRange, Order, ReadView as _},
     txn::Timestamp,
 };
@@ -230,7 +230,7 @@ impl World {
                 .filter(|copy| database.copy.is_none() && database.layout == copy.target)
             {
                 Some(copy)
-                    if let CopySource::Branch { layout, below, .. } = copy.source
+                    if let Some((layout, below)) = copy.source.layout().zip(copy.source.branch_point())
                         && database.failure.is_none() =>
                 {
                     let inherited =

@@ -6,6 +6,7 @@
 )]
 
 mod blocks;
+mod clones;
 mod commands;
 mod layouts;
 mod levels;

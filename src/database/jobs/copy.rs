@@ -15,7 +15,7 @@ use kotoba_placement::{
     MetaState, PartitionId, Register,
     database::{
         ControlState, CopyJob, CopySource, DatabaseCommand, DatabaseRefusal, DatabaseStatus, Directory,
-        LayoutId, SealEpoch,
+        LayoutId, NewLayout, SealEpoch,
     },
 };
 use kotoba_txn::{Outcome, Timestamp};
@@ -31,6 +31,9 @@ const SWITCH_MAX: Duration = Duration::from_secs(4);
 const SWITCH_INTERVAL: Duration = Duration::from_secs(5);
 const SWITCH_ATTEMPTS: u32 = 5;
 const RETRY: Duration = Duration::from_millis(200);
+/// How long the founders of a clone may take, and how often they are asked.
+const FOUNDING_MAX: Duration = Duration::from_secs(20);
+const FOUNDING_POLL: Duration = Duration::from_millis(50);
 /// How long a retired layout serves its transactions.
 const RETIRED_SECONDS: u64 = 60;
 
@@ -49,6 +52,16 @@ struct Driver<'a> {
 }
 
 impl Jobs<'_> {
+    /// Places a new layout, as a clone if it can be one.
+    pub(crate) fn place(self, meta: &MetaState, partitions: u32, origin: Option<Origin>) -> NewLayout {
+        let layout = self.node.place(meta, partitions, origin);
+        if self.node.settings().clones {
+            layout.prefer_clone(meta, |peer| self.node.is_fit(peer))
+        } else {
+            layout
+        }
+    }
+
     /// Begins to copy a database's current layout into one with so many partitions.
     pub async fn repartition(
         self,
@@ -105,6 +118,10 @@ impl Jobs<'_> {
 
     /// Begins a copy again, from its source's current layout.
     pub(crate) async fn restart(self, job: &CopyJob) -> Result<(), ClusterError> {
+        self.restart_as(job, true).await
+    }
+
+    async fn restart_as(self, job: &CopyJob, may_clone: bool) -> Result<(), ClusterError> {
         let (directory, target) = (self.node.directory(), self.layout(job.target)?);
         let is_automatic = directory.get(target.database()).is_some_and(|database| database.is_automatic);
         let id = match job.source {
@@ -122,13 +139,15 @@ impl Jobs<'_> {
             CopySource::Branch { below, is_past, .. } => {
                 source.branch_origin(is_past.then_some(Timestamp(below))).await?
             }
+            CopySource::Clone { .. } => source.branch_origin(None).await?,
             own => (own, source.last_index().await?),
         };
         let restart = |meta: &MetaState, _: &Directory| {
-            DatabaseCommand::Restart(
-                job.target,
-                self.node.place(meta, target.partition_count(), Some(origin)),
-            )
+            let layout = match may_clone {
+                true => self.place(meta, target.partition_count(), Some(origin)),
+                false => self.node.place(meta, target.partition_count(), Some(origin)),
+            };
+            DatabaseCommand::Restart(job.target, layout)
         };
         match self.node.change(&restart).await? {
             Err(why @ DatabaseRefusal::TooMany) => self.cancel(job.target, &why.to_string()).await,
@@ -264,6 +283,7 @@ impl Driver<'_> {
                 let replies = try_join_all(Vec::from_iter(reading)).await?;
                 self.copier.on_pages(replies);
             }
+            Step::AwaitFounders => return Box::pin(self.await_founders()).await,
             Step::Write(entries) => self.target.load(&entries).await?,
             Step::Checkpoint(checkpoint)
                 if jobs.since(self.checkpointed).as_secs() >= bound!(CHECKPOINT_SECONDS, 0) =>
@@ -287,6 +307,27 @@ impl Driver<'_> {
             Step::Yield => return node.catch_up().await.map(|()| false),
         }
         Ok(true)
+    }
+
+    /// Returns whether every target of a clone has a leader. A majority would do, but a founder that comes after the switch needs a snapshot.
+    async fn await_founders(&self) -> Result<bool, ClusterError> {
+        let (jobs, target, began) = (self.jobs, &self.target, self.jobs.node.elapsed());
+        let ask =
+            || join_all(Vec::from_iter(target.partitions().map(|partition| target.is_founded(partition))));
+        while jobs.since(began) < FOUNDING_MAX && ask().await.contains(&false) {
+            if !self.is_wanted() {
+                return Ok(false);
+            }
+            jobs.node.sleep(FOUNDING_POLL).await;
+        }
+        if target.last_index().await.is_ok() || mutant!(UnfoundedCloneIsOpened) {
+            return Ok(true);
+        }
+        tracing::warn!(
+            "too few nodes have cloned the source of database {}, so it is copied",
+            target.database()
+        );
+        jobs.restart_as(self.job, false).await.map(|()| false)
     }
 
     /// Gives the writers of each source a budget, or releases them.
@@ -324,7 +365,7 @@ impl Driver<'_> {
 
     async fn switch(&self, epoch: SealEpoch) -> Result<(), ClusterError> {
         let (jobs, source, target) = (self.jobs, &self.source, self.job.target);
-        let CopySource::Branch { below, .. } = self.job.source else {
+        let Some(below) = self.job.source.branch_point() else {
             let kept_until = jobs.node.now().unix + bound!(RETIRED_SECONDS, 5);
             return jobs
                 .propose(DatabaseCommand::Switch { target, epoch, kept_until, inheritance: None })

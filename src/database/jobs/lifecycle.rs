@@ -42,7 +42,7 @@ impl Jobs<'_> {
         let is_automatic =
             partitions.is_automatic && self.node.settings().level >= FeatureLevel::AUTOMATIC_PARTITIONS;
         let create = |meta: &MetaState, _: &Directory| {
-            let (name, layout) = (name.to_owned(), self.node.place(meta, partitions.count, origin));
+            let (name, layout) = (name.to_owned(), self.place(meta, partitions.count, origin));
             match is_automatic {
                 true => DatabaseCommand::CreateAutomatic { name, layout, options },
                 false => DatabaseCommand::Create { name, layout, options },

@@ -42,6 +42,8 @@ pub struct Settings {
     pub keep_dropped: Duration,
     pub default_retention: Option<Duration>,
     pub has_archive: bool,
+    /// Whether a branch may share the tables of its source.
+    pub clones: bool,
     /// `None`: no database is repartitioned automatically.
     pub split: Option<SplitPolicy>,
 }
@@ -95,6 +97,9 @@ pub trait Node: Send + Sync {
 
     /// `None` while a member is down, sick or has another version, or a replica is moving. Absent members do not count.
     fn steady_nodes(&self) -> Option<SteadyNodes>;
+
+    /// Whether a node is connected and healthy.
+    fn is_fit(&self, peer: PeerId) -> bool;
 
     /// Places a new layout on the nodes that are fit.
     fn place(&self, meta: &MetaState, partitions: u32, origin: Option<Origin>) -> NewLayout;
@@ -179,6 +184,9 @@ pub trait Layout: Send + Sync {
 
     /// Reads a page at any replica, after a read barrier.
     fn read_page<'a>(&'a self, partition: PartitionId, request: &'a PageRequest) -> Pending<'a, PageReply>;
+
+    /// Whether the partition's voters serve it, as far as their nodes are up and fit.
+    fn is_founded(&self, partition: PartitionId) -> BoxFuture<'_, bool>;
 
     /// A read-only transaction at an issued timestamp.
     fn reader(&self, timestamp: Timestamp) -> Box<Transaction>;

@@ -77,7 +77,7 @@ impl Jobs<'_> {
             id.store(now.next_id().0, Relaxed);
             let options = options(now.get(target).map(|it| it.options).unwrap_or_default());
             let (layout, is_automatic) =
-                (node.place(meta, partitions.count, origin), partitions.is_automatic);
+                (self.place(meta, partitions.count, origin), partitions.is_automatic);
             DatabaseCommand::Stage { target, layout, options, guard, is_automatic }
         };
         Ok(node.change(&stage).await?.map(|()| DatabaseId(id.load(Relaxed))).map_err(StageRefusal::Directory))

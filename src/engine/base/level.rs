@@ -70,6 +70,10 @@ impl FeatureLevel {
     #[doc(hidden)]
     pub const AUTOMATIC_PARTITIONS: Self = Self::LINEAGE;
 
+    /// A branch shares the tables of its source.
+    #[doc(hidden)]
+    pub const CLONES: Self = Self::LINEAGE;
+
     /// A single update that changes nothing adds no version by default.
     pub const UNCHANGED_UPDATES: Self = Self::LINEAGE;
 

@@ -15,7 +15,7 @@ use kotoba_db_cluster::{
     raft::{GroupId, Index, Position, Term},
     txn::{Record, Timestamp},
 };
-use kotoba_store::graph_store::{GraphStore as _, StoreError, TablesStep};
+use kotoba_store::graph_store::{GraphStore as _, MemoryView, StoreError, TablesStep};
 
 use super::{
     Disk,
@@ -57,6 +57,17 @@ impl Replica {
         let store = CachingStore::new(durable.clone());
         intact(graph::copy::create_target(&store, group, Position::new(first_index, Term(0))));
         Self { group, machine: intact(GraphMachine::open(&store, group)), store, durable, disk: None }
+    }
+
+    pub(crate) fn with_rows(group: GroupId, rows: MemoryView) -> Self {
+        let durable = Store::Memory(rows.into());
+        let store = CachingStore::new(durable.clone());
+        Self { group, machine: intact(GraphMachine::open(&store, group)), store, durable, disk: None }
+    }
+
+    pub(crate) fn memory_view(&self) -> MemoryView {
+        let Store::Memory(store) = &self.durable else { panic!("the replica has no disk") };
+        store.view()
     }
 
     pub(crate) fn applied(&self) -> usize {

@@ -1,6 +1,7 @@
 //! Applies the entries of a copy: pins in its source, and pages in its target.
 
 use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
 use kotoba_placement::database::LayoutId;
 use kotoba_store::graph_store::StoreError;
 use kotoba_txn::{Outcome, Timestamp};
@@ -20,7 +21,7 @@ use crate::{
     },
     transfer::copy::{
         CopyEntry, Record, load,
-        pin::{self, Pin, Pins},
+        pin::{self, Mark, Pin, Pins},
     },
 };
 
@@ -143,7 +144,7 @@ impl Applying<'_> {
     pub(crate) fn pin(&mut self, copy: LayoutId, clock: Timestamp) -> Result<(), StoreError> {
         self.raise_clock(clock)?;
         let mut pins = self.pins()?;
-        if pins.contains_key(&copy) {
+        if pins.contains_key(&copy) || u64::from(copy.0) < self.mark(Mark::Released)? {
             return Ok(());
         }
         pins.insert(copy, Some(Pin { index: self.index.0, closed: self.closed_timestamp()? }));
@@ -152,7 +153,23 @@ impl Applying<'_> {
 
     pub(crate) fn release_pins(&mut self, oldest: LayoutId) -> Result<(), StoreError> {
         let kept = self.pins()?.split_off(&oldest);
+        self.raise_mark(Mark::Released, oldest.0.into())?;
         self.save_pins(&kept)
+    }
+
+    pub(crate) fn on_key_restored(&mut self) -> Result<(), StoreError> {
+        if self.is_pinned()? { self.raise_mark(Mark::KeyRestored, self.index.0) } else { Ok(()) }
+    }
+
+    fn mark(&mut self, mark: Mark) -> Result<u64, StoreError> {
+        pin::parse_mark(self.overlay.get(&mark.key(self.group))?)
+    }
+
+    fn raise_mark(&mut self, mark: Mark, number: u64) -> Result<(), StoreError> {
+        if self.level >= FeatureLevel::CLONES && number > self.mark(mark)? {
+            self.overlay.replace(&mark.key(self.group), &number.to_le_bytes())?;
+        }
+        Ok(())
     }
 
     pub(crate) fn break_pins(&mut self) -> Result<(), StoreError> {

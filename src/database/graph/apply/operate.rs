@@ -203,7 +203,9 @@ impl Applying<'_> {
             }
             Some(node) if !node.head.deleted => Done::found(&node, block),
             Some(mut node) => {
-                node.restore_key(self.group, block, &mut self.overlay);
+                if node.restore_key(self.group, block, &mut self.overlay) {
+                    self.on_key_restored()?;
+                }
                 self.append(node, Some(content(block)?))
             }
         }

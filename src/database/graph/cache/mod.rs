@@ -589,6 +589,15 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         ended
     }
 
+    /// Nothing is cached of a group that is not founded yet.
+    fn clone_groups(
+        &self,
+        pairs: &[(GroupId, GroupId)],
+        prepare: &mut dyn FnMut() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        self.store.clone_groups(pairs, prepare)
+    }
+
     fn begin_persist(&self, all: bool) -> Result<PersistProgress, StoreError> {
         self.store.begin_persist(all)
     }

@@ -23,6 +23,9 @@ pub struct Seal {
 }
 
 impl Seal {
+    /// The seal with which the target of a copy is founded.
+    pub const LOADING: Self = Self { epoch: SealEpoch::LOADING, timestamp: Timestamp::ZERO };
+
     /// The log entry that gives a partition this seal, unless it has a later one.
     pub fn entry(self) -> Bytes {
         command::prefixed(KIND_SEAL, &self, &[])

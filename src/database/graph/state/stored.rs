@@ -194,11 +194,11 @@ impl Stored {
         self.write_head(rows, false);
     }
 
-    /// Gives an erased node the key of its first block back, when that is created again.
-    pub(crate) fn restore_key(&mut self, group: GroupId, first: &[u8], rows: &mut impl Rows) {
-        if let (None, Ok(Some(key))) = (&self.head.key, NodeBlock::key_of(first)) {
-            self.set_key(group, key.to_owned(), rows);
-        }
+    /// Gives an erased node the key of its first block back, when that is created again. Returns whether it lacked the key.
+    pub(crate) fn restore_key(&mut self, group: GroupId, first: &[u8], rows: &mut impl Rows) -> bool {
+        let (None, Ok(Some(key))) = (&self.head.key, NodeBlock::key_of(first)) else { return false };
+        self.set_key(group, key.to_owned(), rows);
+        true
     }
 
     pub(crate) fn set_key(&mut self, group: GroupId, key: String, rows: &mut impl Rows) {

@@ -107,6 +107,11 @@ impl DatabaseCommand {
             Self::CreateAutomatic { .. } | Self::SetAutomatic(..) | Self::Split(..) => {
                 FeatureLevel::AUTOMATIC_PARTITIONS
             }
+            Self::Create { layout, .. } | Self::Repartition(_, layout) | Self::Restart(_, layout)
+                if matches!(layout.source, Some((CopySource::Clone { .. }, _))) =>
+            {
+                FeatureLevel::CLONES
+            }
             _ => FeatureLevel::COMMIT_IDS,
         }
     }

@@ -86,7 +86,7 @@ pub enum DatabaseStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Layout {
     pub database: DatabaseId,
-    /// The initial voters of each partition.
+    /// The initial voters of each partition. A complete clone has none.
     pub(super) founders: Vec<Vec<ReplicaId>>,
     /// The first log index, if a copy fills the layout.
     pub(super) first_index: Option<u64>,
@@ -107,6 +107,8 @@ pub enum CopySource {
     Branch { layout: LayoutId, below: u64, is_past: bool },
     /// A backup, which a client sends.
     Backup { fingerprint: u64 },
+    /// A branch of the present whose partitions are founded with the graph. From feature level 11.
+    Clone { layout: LayoutId, below: u64 },
 }
 
 /// The progress of a copy.
@@ -121,8 +123,16 @@ pub struct Checkpoint {
 impl CopySource {
     pub const fn layout(self) -> Option<LayoutId> {
         match self {
-            Self::Own(layout) | Self::Branch { layout, .. } => Some(layout),
+            Self::Own(layout) | Self::Branch { layout, .. } | Self::Clone { layout, .. } => Some(layout),
             Self::Backup { .. } => None,
+        }
+    }
+
+    /// The timestamp of a branch's snapshot.
+    pub const fn branch_point(self) -> Option<u64> {
+        match self {
+            Self::Branch { below, .. } | Self::Clone { below, .. } => Some(below),
+            Self::Own(_) | Self::Backup { .. } => None,
         }
     }
 }

@@ -23,6 +23,7 @@ use super::{
     DatabaseRefusal::{self, Busy, Misplaced, NameTaken, Outdated, PartitionCount, TooMany},
     DatabaseStatus::{self, Dropped, Failed, Loading, Online, Starting, Stopping, Switching},
     Directory, DirectoryChange, INDEX_GAP, Layout, LayoutId, NewLayout, Replacement, SealEpoch, check_name,
+    clone::partitions_of,
     command::require,
     directory::FIRST_INDEX_MAX,
 };
@@ -220,6 +221,11 @@ impl Directory {
         let has_source = match source.map(|(source, _)| source) {
             Some(CopySource::Own(layout)) => own == Some(layout),
             Some(CopySource::Branch { layout, .. }) => own.is_none() && self.is_current(layout),
+            Some(CopySource::Clone { layout, .. }) => {
+                own.is_none()
+                    && self.is_current(layout)
+                    && partitions_of(state, layout).count() == voters.len()
+            }
             Some(CopySource::Backup { .. }) | None => own.is_none(),
         };
         require(has_source, Outdated)?;
@@ -303,14 +309,17 @@ impl Directory {
             DatabaseCommand::Pause(target, _) => self.owner_mut(target)?.begin_epoch(Switching),
             DatabaseCommand::Resume(id, _) => self.get_mut(id)?.begin_epoch(Starting),
             DatabaseCommand::Switch { target, kept_until, inheritance, .. } => {
-                let family = self.family(self.owner(target));
+                let (family, source) = (self.family(self.owner(target)), self.copy_to(target)?.source);
+                if matches!(source, CopySource::Clone { .. }) {
+                    self.end_founding(target)?;
+                }
                 let database = self.owner_mut(target)?;
                 let old = core::mem::replace(&mut database.layout, target);
                 database.begin_epoch(Starting);
                 database.retired.extend((old != target).then_some((old, kept_until)));
                 database.inherited_until =
                     inheritance.as_ref().map_or(database.inherited_until, |state| state.reserved);
-                if let Some(CopyJob { source: CopySource::Branch { below, .. }, .. }) = database.copy
+                if let Some(below) = source.branch_point()
                     && level >= FeatureLevel::LINEAGE
                 {
                     (database.lineage.fork, database.lineage.family) = (below, Some(family));

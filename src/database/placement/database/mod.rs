@@ -7,9 +7,11 @@
 //! | `command` | what changes that list |
 //! | `lifecycle` | its transitions, and the next step of each job |
 //! | `lineage` | which databases derive from which, and how one replaces another |
+//! | `clone` | branches that share the tables of their sources |
 //! | `split` | the partition count that spreads a database over the nodes |
 //! | `control` | the state machine of a database's control group |
 
+mod clone;
 mod command;
 mod control;
 mod directory;

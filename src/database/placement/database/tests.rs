@@ -203,6 +203,39 @@ fn a_branch_fails_with_its_source_and_a_drop_leaves_nothing() {
 }
 
 #[test]
+fn a_clone_needs_a_fit_majority_of_its_source_and_has_no_founders_once_it_is_complete() {
+    let mut cluster = Cluster::new(5);
+    let branch = |partitions, is_past| {
+        cluster.layout(partitions, Some(CopySource::Branch { layout: LayoutId::GENESIS, below: 5, is_past }))
+    };
+    let state = cluster.0.state();
+    let sources =
+        Vec::from_iter(state.map.partitions().map(|group| Vec::from_iter(group.places().map(|it| it.peer))));
+    for paged in [branch(3, false), branch(2, true)] {
+        assert_eq!(paged.clone().prefer_clone(state, |_| true), paged);
+    }
+    let down =
+        |count: usize| branch(2, false).prefer_clone(state, |peer| !sources[0][..count].contains(&peer));
+    assert_eq!((&down(0).voters, down(2)), (&sources, branch(2, false)));
+    assert_eq!(down(1).voters[0][2], sources[0][0]);
+
+    let create = DatabaseCommand::Create {
+        name: "trial".into(),
+        layout: down(0),
+        options: DatabaseOptions::default(),
+    };
+    assert_eq!(create.level(), FeatureLevel::CLONES);
+    assert!(cluster.change(create));
+    let (target, epoch) = (LayoutId(1), SealEpoch::LOADING);
+    let group = target.group(GroupId(2));
+    let replica = cluster.0.state().map.group(group).unwrap().replicas[0].replica;
+    assert!(cluster.0.directory().founders(group, replica).is_some());
+    let inheritance = Some(ControlState::EMPTY.into());
+    assert!(cluster.change(DatabaseCommand::Switch { target, epoch, kept_until: 0, inheritance }));
+    assert_eq!(cluster.0.directory().founders(group, replica), None);
+}
+
+#[test]
 fn names_follow_the_rules_of_neo4j() {
     assert!(["abc", "1st", "a.b-c", &"a".repeat(63)].iter().all(|name| check_name(name).is_ok()));
     for name in ["ab", "a_b", "../x", "abc.", "-abc", "system2", "äbc", "a b", &"a".repeat(64)] {

@@ -225,6 +225,21 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
         clear_prefix(self, &group.0.to_be_bytes())
     }
 
+    /// Replaces the rows of the second group of each pair with those that the first has at some moment during the call, and then calls
+    /// `prepare`. Only that may write to the clones meanwhile, and the rows that it deletes are also [scrubbed](Self::scrub) with their
+    /// source. By default the rows are copied.
+    ///
+    /// # Errors
+    /// If the store fails or the disk is full. The clones must be dropped then.
+    #[doc(hidden)]
+    fn clone_groups(
+        &self,
+        pairs: &[(GroupId, GroupId)],
+        prepare: &mut dyn FnMut() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        pairs.iter().try_for_each(|&(source, clone)| copy_group(self, source, clone)).and_then(|()| prepare())
+    }
+
     /// Makes batches durable in the background, if the store can. With `all` it flushes everything soon, and otherwise only what
     /// is worth a table.
     ///
@@ -281,8 +296,21 @@ pub struct PersistProgress {
     pub durable: u64,
 }
 
-/// Keys that one step of [`clear_prefix`] removes.
-const CLEAR_KEYS: usize = 1024;
+/// The rows of one batch of [`clear_prefix`] or [`copy_group`].
+const STEP_ROWS: usize = 1024;
+
+fn copy_group<S: GraphStore>(store: &S, source: GroupId, clone: GroupId) -> Result<(), StoreError> {
+    let (view, mut batch, mut result) = (store.group_view(source), Batch::new(), Ok(()));
+    store.drop_group(clone)?;
+    view.scan(&KeyRange::prefix(&source.0.to_be_bytes()), Order::Ascending, &mut |key, row| {
+        batch.write(&[&clone.0.to_be_bytes(), &key[size_of::<u32>()..]].concat(), &[row], Known::Absent);
+        if batch.len() >= bound!(STEP_ROWS, 32) {
+            result = store.commit(std::mem::take(&mut batch));
+        }
+        if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    result.and_then(|()| store.commit(batch))
+}
 
 /// Removes all keys that begin with `prefix`, in steps of bounded size: not atomic.
 ///
@@ -294,7 +322,7 @@ pub fn clear_prefix<S: GraphStore>(store: &S, prefix: &[u8]) -> Result<(), Store
         let mut batch = Batch::new();
         store.scan(&range, Order::Ascending, &mut |key, _| {
             batch.remove(key.to_vec());
-            if batch.len() < bound!(CLEAR_KEYS, 32) {
+            if batch.len() < bound!(STEP_ROWS, 32) {
                 ControlFlow::Continue(())
             } else {
                 ControlFlow::Break(())

@@ -198,6 +198,17 @@ impl GraphStore for TablesStore {
         Ok(())
     }
 
+    fn clone_groups(
+        &self,
+        pairs: &[(GroupId, GroupId)],
+        prepare: &mut dyn FnMut() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        self.0.clone_groups(
+            pairs.iter().map(|(source, clone)| [source.0, clone.0].map(u32::to_be_bytes)),
+            prepare,
+        )
+    }
+
     fn persist(&self) -> Result<(), StoreError> {
         Ok(self.0.persist()?)
     }

@@ -29,6 +29,8 @@ pub(super) struct Group {
     pub(super) changed: Rows,
     /// The immutable memtable that is being flushed. It is older than `changed`.
     pub(super) flushing: Rows,
+    /// The group whose runs the next flush gives to this one.
+    source: Option<GroupKey>,
 }
 
 impl Group {
@@ -61,6 +63,8 @@ pub(super) struct Buffer {
 pub(super) struct Flush {
     /// All groups that exist, with their changed rows.
     pub(super) groups: BTreeMap<GroupKey, (Incarnation, Rows)>,
+    /// Each source with its new clone.
+    pub(super) clones: Vec<(GroupKey, GroupKey)>,
     /// The flush covers all batches up to this one.
     committed: u64,
 }
@@ -135,6 +139,19 @@ impl Buffer {
         }
     }
 
+    /// Begins a new incarnation of a group, which is empty until the next flush.
+    pub(super) fn begin_clone(&mut self, source: GroupKey, clone: GroupKey) -> Incarnation {
+        let incarnation = Incarnation::default();
+        incarnation.set_prepared_below(u64::MAX);
+        self.end(clone);
+        self.groups.insert(
+            clone,
+            Group { incarnation: incarnation.clone(), source: Some(source), ..Group::default() },
+        );
+        self.committed += 1;
+        incarnation
+    }
+
     /// Freezes the active memtables for a flush. Their rows stay readable until [`Buffer::finish_flush`].
     pub(super) fn begin_flush(&mut self) -> Option<Flush> {
         assert!(self.flushing_bytes == 0, "the previous flush has finished");
@@ -148,7 +165,13 @@ impl Buffer {
             (key, (group.incarnation.clone(), group.flushing.clone()))
         };
         self.flushing_bytes = take(&mut self.changed_bytes);
-        Some(Flush { groups: self.groups.iter_mut().map(freeze).insert_all(), committed: self.committed })
+        let clones =
+            self.groups.iter_mut().filter_map(|(&key, group)| Some((group.source.take()?, key))).collect();
+        Some(Flush {
+            groups: self.groups.iter_mut().map(freeze).insert_all(),
+            clones,
+            committed: self.committed,
+        })
     }
 
     /// Completes a flush, whose rows are now in the version.

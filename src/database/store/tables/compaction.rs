@@ -1,7 +1,7 @@
 //! Runs the compactions that the [scheduler](super::schedule) chooses.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -80,7 +80,7 @@ impl Store {
     /// The caller keeps the tasks' files on disk.
     pub(super) fn run_tasks(&self, tasks: &[Task]) -> Result<(), Error> {
         let (mut writer, mut throttle) = (self.writer(), CompactionThrottle::default());
-        let mut outputs = Vec::new();
+        let (mut outputs, mut copies) = (Vec::new(), BTreeMap::new());
         for task in tasks {
             let output = match task.action {
                 Action::Merge { is_bottommost } => {
@@ -89,7 +89,14 @@ impl Store {
                 Action::Evacuate(file) => {
                     let mut run = Run::clone(&task.runs[0]);
                     let mut tables = run.tables.iter_mut().filter(|table| table.file == file);
-                    let copied = tables.try_for_each(|table| writer.copy(table).map(|copy| *table = copy));
+                    // A table that clones share is copied once.
+                    let copied = tables.try_for_each(|table| {
+                        (table.file, table.offset) = match copies.entry(table.place()) {
+                            Entry::Occupied(copy) => *copy.get(),
+                            Entry::Vacant(slot) => *slot.insert(writer.copy(table)?),
+                        };
+                        Ok(())
+                    });
                     copied.map(|()| Some(Arc::new(run)))
                 }
             };
@@ -133,18 +140,19 @@ impl Store {
         writer.count_kept_rows(rows.saturating_sub(keys + cursor.shadowed_rows));
         let overwrites =
             if is_bottommost { 0 } else { overwrites.saturating_sub(cursor.shadowed_rows).max(tombstones) };
-        writer.end_run(task.runs.last().expect("a task has a run").since, overwrites)
+        let mut run = writer.end_run(task.runs.last().expect("a task has a run").since, overwrites)?;
+        run.iter_mut().for_each(|run| Arc::make_mut(run).sources.clone_from(&task.sources));
+        Ok(run)
     }
 }
 
 /// Replaces a task's runs with its output, unless the group was dropped meanwhile.
 fn replace_runs(manifest: &mut Manifest, task: &Task, output: Option<Arc<Run>>) {
     if !manifest.has(task.group, &task.incarnation) {
-        return manifest.retire(task.group, output.iter().flat_map(|run| &run.tables));
+        return output.iter().for_each(|run| manifest.retire(task.group, run, |_| false));
     }
-    let place = |table: &Table| (table.file, table.offset);
-    let kept = BTreeSet::from_iter(output.iter().flat_map(|run| &run.tables).map(place));
-    manifest.retire(task.group, task.tables().filter(|table| !kept.contains(&place(table))));
+    let kept = BTreeSet::from_iter(output.iter().flat_map(|run| &run.tables).map(Table::place));
+    task.runs.iter().for_each(|run| manifest.retire(task.group, run, |table| kept.contains(&table.place())));
     let runs = manifest.runs_mut(task.group, task.family);
     let start = runs.iter().position(|run| Arc::ptr_eq(run, &task.runs[0])).expect("busy runs stay");
     runs.splice(start..start + task.runs.len(), output);

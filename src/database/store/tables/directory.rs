@@ -116,7 +116,7 @@ impl<'d> StoreBuilder<'d> {
         let version = Version::empty(&self.files).with(&self.writer.finish()?, |manifest| {
             for (group, family, run) in self.runs {
                 if omitted.iter().any(|omitted| omitted == group.as_slice()) {
-                    manifest.retire(group, &run.tables);
+                    manifest.retire(group, &run, |_| false);
                 } else {
                     manifest.groups.entry(group).or_default();
                     manifest.runs_mut(group, family).push(run);

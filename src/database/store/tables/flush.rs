@@ -68,6 +68,7 @@ impl Store {
             for (group, family, run) in runs {
                 manifest.runs_mut(*group, *family).insert(0, Arc::clone(run));
             }
+            flush.clones.iter().for_each(|&(source, clone)| manifest.share_runs(source, clone));
         };
         self.install(files, add_runs, |buffer| buffer.finish_flush(flush))
     }
@@ -98,7 +99,7 @@ fn replace_groups(manifest: &mut Manifest, flush: &Flush) {
         own => own.is_none_or(|(incarnation, _)| *incarnation != runs.incarnation),
     };
     for (group, runs) in Vec::from_iter(manifest.groups.extract_if(.., is_dropped)) {
-        manifest.retire(group, runs.runs().flat_map(|run| &run.tables));
+        runs.runs().for_each(|run| manifest.retire(group, run, |_| false));
     }
     for (&group, (incarnation, _)) in &flush.groups {
         let new = || Arc::new(GroupRuns { incarnation: incarnation.clone(), ..GroupRuns::default() });

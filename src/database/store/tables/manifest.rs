@@ -11,7 +11,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -59,9 +59,16 @@ pub(super) struct FileUsage {
     pub(super) former_groups: BTreeSet<GroupKey>,
 }
 
-/// A group from its first row until it is dropped. It remembers whether one of its tables was found damaged.
+/// A group from its first row until it is dropped.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Incarnation(Arc<AtomicBool>);
+pub(super) struct Incarnation(Arc<IncarnationState>);
+
+#[derive(Debug, Default)]
+struct IncarnationState {
+    is_damaged: AtomicBool,
+    /// The flushes below this id have a clone's first changes. After a restart, every merge with the oldest run includes them.
+    prepared_below: AtomicU64,
+}
 
 impl PartialEq for Incarnation {
     fn eq(&self, other: &Self) -> bool {
@@ -71,7 +78,15 @@ impl PartialEq for Incarnation {
 
 impl Incarnation {
     pub(super) fn is_damaged(&self) -> bool {
-        self.0.load(Relaxed)
+        self.0.is_damaged.load(Relaxed)
+    }
+
+    pub(super) fn prepared_below(&self) -> u64 {
+        self.0.prepared_below.load(Relaxed)
+    }
+
+    pub(super) fn set_prepared_below(&self, id: u64) {
+        self.0.prepared_below.store(id, Relaxed);
     }
 
     /// Fails once the group is damaged, so that its owner replaces it even if a compaction has found the damage.
@@ -81,7 +96,7 @@ impl Incarnation {
 
     /// Marks the group as damaged if the error says so.
     pub(super) fn note(&self, error: &Error) {
-        self.0.fetch_or(matches!(error, Error::Damaged { .. }), Relaxed);
+        self.0.is_damaged.fetch_or(matches!(error, Error::Damaged { .. }), Relaxed);
     }
 }
 
@@ -103,19 +118,35 @@ impl Manifest {
         group.families.entry(family).or_default()
     }
 
-    /// Records that tables no longer belong to a group.
-    pub(super) fn retire<'t>(&mut self, group: GroupKey, tables: impl IntoIterator<Item = &'t Table>) {
-        for table in tables {
-            self.files.entry(table.file).or_default().former_groups.insert(group);
+    /// Gives a new group the runs of another, unless that is missing or damaged.
+    pub(super) fn share_runs(&mut self, source: GroupKey, clone: GroupKey) {
+        let intact = self.groups.get(&source).filter(|own| !own.incarnation.is_damaged());
+        for (family, mut runs) in intact.map(|own| own.families.clone()).unwrap_or_default() {
+            runs.iter_mut().for_each(|run| _ = Arc::make_mut(run).sources.insert(source));
+            *self.runs_mut(clone, family) = runs;
+        }
+    }
+
+    /// Records that the tables of a run no longer belong to its group, unless they are `kept`.
+    pub(super) fn retire(&mut self, group: GroupKey, run: &Run, kept: impl Fn(&Table) -> bool) {
+        for table in run.tables.iter().filter(|table| !kept(table)) {
+            self.files
+                .entry(table.file)
+                .or_default()
+                .former_groups
+                .extend(run.sources.iter().chain([&group]));
         }
     }
 
     /// Counts each file's live bytes, and removes the files without any.
     pub(super) fn prune(&mut self) {
         self.files.values_mut().for_each(|file| file.live_bytes = 0);
-        for table in self.groups.values().flat_map(|group| group.runs()).flat_map(|run| &run.tables) {
-            self.files.get_mut(&table.file).expect("a table's file is listed").live_bytes +=
-                table.bytes() as u64;
+        let tables = self.groups.values().flat_map(|group| group.runs()).flat_map(|run| &run.tables);
+        // Clones share tables, which count once.
+        for (file, _, bytes) in
+            BTreeSet::from_iter(tables.map(|table| (table.file, table.offset, table.bytes())))
+        {
+            self.files.get_mut(&file).expect("a table's file is listed").live_bytes += bytes as u64;
         }
         self.files.retain(|_, file| file.live_bytes > 0);
     }

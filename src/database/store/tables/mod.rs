@@ -4,7 +4,7 @@
 //! commit, and after a crash the caller reapplies the rest from its log.
 //!
 //! A key's first four bytes name its group, and the next its column family. Each family of each group has its own runs, so a group can be
-//! dropped instantly, and compactions and damage concern one group at a time.
+//! dropped or cloned instantly, and compactions and damage concern one group at a time.
 //!
 //! Readers take the memtables and the current version under a lock that is never held during disk I/O.
 
@@ -200,6 +200,28 @@ impl Tables {
     /// Drops a group instantly, whatever its size.
     pub(crate) fn drop_group(&self, group: &[u8]) {
         self.store.write().end(GroupKey::of(group));
+    }
+
+    /// See [`GraphStore::clone_groups`](crate::graph_store::GraphStore::clone_groups). The next flush gives each clone the runs of its
+    /// source, so no row is copied.
+    pub(crate) fn clone_groups<E: From<Error>>(
+        &self,
+        pairs: impl Iterator<Item = [[u8; 4]; 2]>,
+        prepare: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut buffer = self.store.write();
+        let clones = Vec::from_iter(
+            pairs.map(|[source, clone]| buffer.begin_clone(GroupKey::of(&source), GroupKey::of(&clone))),
+        );
+        drop(buffer);
+        self.persist()?;
+        prepare()?;
+        self.persist()?;
+        // A merge is chosen under this lock, so it sees that flush too.
+        let _scheduler = lock(&self.store.scheduler);
+        let next_id = self.store.version().manifest.next_id;
+        clones.iter().for_each(|clone| clone.set_prepared_below(next_id));
+        Ok(())
     }
 
     /// Returns once everything that was committed before the call is on disk.

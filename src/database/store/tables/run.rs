@@ -3,7 +3,7 @@
 //! A *run* holds rows of one column family of one group, in key order. It consists of *tables* of a few megabytes. A table is an extent
 //! of a file: its data blocks, one index block, and the pages of its filter. Small tables share a file.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ use super::{
     files::{FileId, Files},
     filter::{LINE_BYTES, PAGE_BYTES, Probe},
     frame::{self, Address, TRAILER_BYTES},
-    key::prefix_of,
+    key::{GroupKey, prefix_of},
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,8 @@ pub(super) struct Run {
     pub(super) overwrites: u64,
     /// The [prefixes](prefix_of) of its first and last key.
     pub(super) bounds: [[u8; 8]; 2],
+    /// The groups that it was cloned from, while it may hold their rows that are deleted in this group. Their erasures must merge it too.
+    pub(super) sources: BTreeSet<GroupKey>,
     /// At least one.
     pub(super) tables: Vec<Table>,
 }
@@ -86,6 +88,10 @@ pub(super) fn seek_block(index: &mut BlockCursor, key: &[u8]) -> Result<bool, Er
 }
 
 impl Table {
+    pub(super) const fn place(&self) -> (FileId, u64) {
+        (self.file, self.offset)
+    }
+
     pub(super) fn bytes(&self) -> usize {
         let filter_bytes = self.filter_bytes as usize;
         self.filter_offset() + filter_bytes + filter_bytes.div_ceil(PAGE_BYTES) * TRAILER_BYTES

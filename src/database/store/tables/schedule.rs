@@ -39,6 +39,8 @@ pub(super) struct Task {
     /// Newest first.
     pub(super) runs: Vec<Arc<Run>>,
     pub(super) action: Action,
+    /// The [sources](Run::sources) of a merge's output.
+    pub(super) sources: BTreeSet<GroupKey>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +80,14 @@ pub(super) struct Demand {
     pub(super) flushes_below: u64,
     /// The files below this id must not hold former tables of those groups, or of dropped ones.
     pub(super) files_below: FileId,
+}
+
+impl Demand {
+    /// The runs of a family that have yet to be merged. A clone's runs count as those of its sources too.
+    fn unmerged(&self, group: GroupKey, runs: &[Arc<Run>]) -> Option<Range<usize>> {
+        let mut owners = runs.iter().flat_map(|run| &run.sources).chain([&group]);
+        unmerged(runs, self.flushes_below).filter(|_| owners.any(|owner| self.groups.contains(owner)))
+    }
 }
 
 /// The compactions in progress, and those that are demanded.
@@ -120,8 +130,8 @@ impl Scheduler {
     pub(super) fn has_merged(&self, manifest: &Manifest) -> Result<bool, Error> {
         let mut is_done =
             self.busy.iter().all(|((group, ..), incarnation)| manifest.has(*group, incarnation));
-        for (_, own) in manifest.groups.iter().filter(|(group, _)| self.demand.groups.contains(group)) {
-            if own.families.values().any(|runs| unmerged(runs, self.demand.flushes_below).is_some()) {
+        for (&group, own) in &manifest.groups {
+            if own.families.values().any(|runs| self.demand.unmerged(group, runs).is_some()) {
                 own.incarnation.check()?;
                 is_done = false;
             }
@@ -137,12 +147,10 @@ impl Scheduler {
     fn merges(&self, manifest: &Manifest, is_idle: bool, bytes_max: u64) -> impl Iterator<Item = Task> {
         let intact = manifest.groups.iter().filter(|(_, runs)| !runs.incarnation.is_damaged());
         intact.flat_map(move |(&group, own)| {
-            let demanded_below =
-                if self.demand.groups.contains(&group) { self.demand.flushes_below } else { 0 };
             own.families.iter().filter_map(move |(&family, runs)| {
                 let is_free = |run: &Arc<Run>| !self.busy.contains_key(&(group, family, run.since));
                 let fits = |range: &Range<usize>| bytes_of(&runs[range.clone()]) <= bytes_max;
-                let demanded = unmerged(runs, demanded_below);
+                let demanded = self.demand.unmerged(group, runs);
                 // Other merges leave the demanded runs alone, or these might never be free all at once.
                 let newer = &runs[..demanded.as_ref().map_or(runs.len(), |range| range.start)];
                 let free = newer.iter().take_while(|run| is_free(run)).count();
@@ -153,13 +161,17 @@ impl Scheduler {
                             .filter(|all| free == runs.len() && is_full_due(runs, is_idle) && fits(all))
                     })
                     .or_else(|| tier(&runs[..free], bytes_max))?;
-                let action = Action::Merge { is_bottommost: range.end == runs.len() };
+                let is_bottommost = range.end == runs.len();
+                let merged_below = runs[..range.start].last().map_or(manifest.next_id, |run| run.since);
+                let is_clean = is_bottommost && merged_below >= own.incarnation.prepared_below();
+                let sources = runs[range.clone()].iter().flat_map(|run| &run.sources).filter(|_| !is_clean);
                 Some(Task {
                     group,
                     incarnation: own.incarnation.clone(),
                     family,
+                    sources: sources.copied().collect(),
                     runs: runs[range].to_vec(),
-                    action,
+                    action: Action::Merge { is_bottommost },
                 })
             })
         })
@@ -196,7 +208,14 @@ impl Scheduler {
                         files.remove(&file);
                     } else if let Some(tasks) = files.get_mut(&file) {
                         let (incarnation, runs) = (own.incarnation.clone(), vec![Arc::clone(run)]);
-                        tasks.push(Task { group, incarnation, family, runs, action: Action::Evacuate(file) });
+                        tasks.push(Task {
+                            group,
+                            incarnation,
+                            family,
+                            runs,
+                            action: Action::Evacuate(file),
+                            sources: BTreeSet::new(),
+                        });
                     }
                 }
             }

@@ -42,13 +42,11 @@ impl Store {
                 Stage::Flushing(_) => {
                     // A dropped group may be created again before its files are replaced.
                     let former = manifest.files.values().flat_map(|file| &file.former_groups);
-                    let dropped = former.filter(|group| !manifest.groups.contains_key(group));
-                    let groups = manifest
-                        .groups
-                        .keys()
-                        .filter(|group| is_erased(group.as_slice()))
-                        .chain(dropped)
-                        .copied();
+                    let runs = manifest.groups.values().flat_map(|group| group.runs());
+                    let known = former.chain(runs.flat_map(|run| &run.sources)).chain(manifest.groups.keys());
+                    let groups = known
+                        .copied()
+                        .filter(|group| !manifest.groups.contains_key(group) || is_erased(group.as_slice()));
                     scheduler.demand =
                         Demand { groups: groups.collect(), flushes_below: next_id, files_below: 0 };
                     Stage::Merging

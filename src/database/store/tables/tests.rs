@@ -515,3 +515,107 @@ proptest! {
         }
     }
 }
+
+/// The rows of group 1 under the keys of another group.
+fn moved_to(rows: &Map, group: u8) -> Map {
+    of_group(rows, 1)
+        .into_iter()
+        .map(|(key, value)| ([&[0, 0, 0, group][..], &key[4..]].concat(), value))
+        .collect()
+}
+
+fn clone_group(tables: &Tables, source: u8, clone: u8, prepare: impl FnOnce() -> Result<(), Error>) {
+    let pair = [source, clone].map(|group| [0, 0, 0, group]);
+    tables.clone_groups([pair].into_iter(), prepare).expect("the store is healthy");
+}
+
+#[test]
+fn rows_that_a_new_clone_deletes_are_scrubbed_with_its_source() {
+    for runs in [1, 9] {
+        let (directory, erased) = (tempfile::tempdir().unwrap(), of_group(&numbered(0..8), 1));
+        let tables = open(directory.path());
+        (0..runs)
+            .for_each(|run| flush(&tables, &of_group(&numbered(400 * run..400 * run + 400), 1), &Map::new()));
+        clone_group(&tables, 1, 9, || {
+            tables.merge_now();
+            commit(&tables, &Map::new(), &moved_to(&erased, 9))
+        });
+        commit(&tables, &Map::new(), &erased).unwrap();
+        assert!(scrub(&tables, 1, 1));
+        assert!(erased.values().all(|value| !is_in_a_file(directory.path(), &value[100..132])), "{runs}");
+        let version = tables.store.version();
+        assert!(
+            version.manifest.groups.values().flat_map(|group| group.runs()).all(|run| run.sources.is_empty())
+        );
+    }
+}
+
+#[test]
+fn a_clone_takes_no_room_and_outlives_its_source() {
+    let (directory, rows) = (tempfile::tempdir().unwrap(), of_group(&numbered(0..4000), 1));
+    let tables = open(directory.path());
+    flush(&tables, &rows.clone().into_iter().chain(moved_to(&rows, 2)).collect(), &Map::new());
+    tables.merge_now();
+    let before = tables.disk_bytes();
+    clone_group(&tables, 1, 9, || Ok(()));
+    assert_eq!(tables.disk_bytes(), before);
+    // This evacuates the file that the shared tables are in.
+    tables.drop_group(&[0, 0, 0, 2]);
+    assert!(scrub(&tables, 2, 2) && tables.disk_bytes() < before * 2 / 3);
+    tables.drop_group(&[0, 0, 0, 1]);
+    assert!(scrub(&tables, 1, 1));
+    drop(tables);
+    let tables = open(directory.path());
+    assert_eq!((scan_group(&tables, 1), scan_group(&tables, 9)), (Ok(Map::new()), Ok(moved_to(&rows, 9))));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    /// Clones are taken of clones, amid flushes, merges and scrubs. An erasure that has begun must reach every copy of a deleted row.
+    #[test]
+    fn clones_are_independent_and_lose_the_rows_that_their_source_erases(
+        steps in vec((0_u8..9, 1_u8..4, 1_u8..4, 0_u64..400), 1..25),
+        drops_source: bool,
+    ) {
+        let (directory, first) = (tempfile::tempdir().unwrap(), numbered(1000..1400));
+        let (tables, erased) = (open(directory.path()), of_group(&numbered(1000..1008), 1));
+        let mut model = BTreeMap::from([(1, of_group(&first, 1)), (2, Map::new()), (3, Map::new())]);
+        flush(&tables, &model[&1], &Map::new());
+        commit(&tables, &Map::new(), &erased).unwrap();
+        model.get_mut(&1).unwrap().retain(|key, _| !erased.contains_key(key));
+        for (kind, group, other, first) in steps {
+            let rows = numbered(first..first + 80);
+            match kind {
+                0 | 1 if other != 1 && other != group => {
+                    clone_group(&tables, group, other, || Ok(()));
+                    model.insert(other, model[&group].clone());
+                }
+                2 => {
+                    commit(&tables, &moved_to(&rows, group), &Map::new()).unwrap();
+                    model.get_mut(&group).unwrap().extend(of_group(&rows, 1));
+                }
+                3 => {
+                    commit(&tables, &Map::new(), &moved_to(&rows, group)).unwrap();
+                    model.get_mut(&group).unwrap().retain(|key, _| !rows.contains_key(key));
+                }
+                4 => tables.step(TablesStep::BeginFlush),
+                5 => tables.step(TablesStep::FinishFlush),
+                6 => tables.step(TablesStep::IdleMerge),
+                _ => _ = tables.scrub(1, &|key| key[3] == 1).unwrap(),
+            }
+        }
+        if drops_source {
+            tables.drop_group(&[0, 0, 0, 1]);
+            model.insert(1, Map::new());
+        }
+        prop_assert!(scrub(&tables, 1 + u64::from(drops_source), 1));
+        prop_assert!(erased.values().all(|value| !is_in_a_file(directory.path(), &value[100..132])));
+        tables.persist().unwrap();
+        drop(tables);
+        let tables = open(directory.path());
+        for (group, rows) in model {
+            prop_assert!(scan_group(&tables, group) == Ok(moved_to(&rows, group)), "group {group}");
+        }
+    }
+}

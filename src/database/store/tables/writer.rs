@@ -242,12 +242,12 @@ impl Writer {
         Ok(Some(Arc::new(Run { since, overwrites, ..take(&mut self.run) })))
     }
 
-    /// Copies a table's bytes between two runs, and returns the table at its new place. Damage beyond repair is copied.
-    pub(super) fn copy(&mut self, table: &Table) -> Result<Table, Error> {
+    /// Copies a table's bytes between two runs, and returns their new place. Damage beyond repair is copied.
+    pub(super) fn copy(&mut self, table: &Table) -> Result<(FileId, u64), Error> {
         let bytes = self.output.files.salvage(table.file, table.offset, table.bytes())?;
-        let (file, offset) = self.output.begin_table().map_err(failed)?;
+        let place = self.output.begin_table().map_err(failed)?;
         self.output.write(&bytes).map_err(failed)?;
-        Ok(Table { file, offset, ..table.clone() })
+        Ok(place)
     }
 
     /// Makes the files durable.

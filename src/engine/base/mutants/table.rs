@@ -1511,4 +1511,13 @@ mutants! {
     M498 SplitsRunConcurrently Databases Safety
         "the directory accepts an automatic repartitioning while another copy runs",
         "two databases that outgrow their partitions together";
+    M499 CloneKeepsLaterVersions Databases Safety
+        "a clone keeps the versions from its branch point on",
+        "a write between the branch point and the founding";
+    M500 CloneIgnoresIntents Databases Safety
+        "a partition is cloned while a transaction may still commit below the branch point",
+        "a two-phase commit that is unresolved at the founding";
+    M501 UnfoundedCloneIsOpened Databases Safety
+        "a clone is opened although no founder has its state",
+        "founders that are too slow";
 }

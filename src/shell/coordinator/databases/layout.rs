@@ -168,6 +168,10 @@ impl Layout for LayoutHandle {
         Box::pin(Partitions::of(&self.manager).read_page(partition, request))
     }
 
+    fn is_founded(&self, partition: PartitionId) -> BoxFuture<'_, bool> {
+        Box::pin(Partitions::of(&self.manager).is_founded(partition))
+    }
+
     fn reader(&self, timestamp: Timestamp) -> Box<Transaction> {
         self.manager.reader_at(&self.activity, timestamp).core
     }

@@ -4,11 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::raft::GroupId;
+use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_jobs::{
     CopyPhase, DirectoryEdit, Layout, Node, Origin, Pending, Settings, SplitPolicy, SteadyNodes,
 };
-use kotoba_node::probe;
+use kotoba_node::{probe, routing::Router};
 use kotoba_placement::{
     GroupDescriptor, LevelCommand, MetaState,
     database::{DatabaseId, DatabaseRefusal, Directory, DirectoryChange, LayoutId, NewLayout, Now},
@@ -40,6 +40,11 @@ impl Databases {
     fn manager(&self, id: LayoutId) -> Option<Arc<TransactionManager>> {
         self.default.databases.upgrade()?.get(id)
     }
+}
+
+pub(super) fn is_fit(router: &Router, peer: PeerId) -> bool {
+    (peer == router.peer() || router.peers.is_connected(peer))
+        && router.handle.shared.health.borrow().is_fit(peer)
 }
 
 impl Node for Databases {
@@ -76,6 +81,7 @@ impl Node for Databases {
             keep_dropped: settings.keep_dropped(),
             default_retention: settings.default_retention(),
             has_archive: self.archive.get().is_some(),
+            clones: router.handle.shared.level() >= FeatureLevel::CLONES,
             split: settings.repartition_after().map(|window| SplitPolicy {
                 window,
                 bytes: settings.repartition_bytes(),
@@ -155,12 +161,16 @@ impl Node for Databases {
         })
     }
 
+    fn is_fit(&self, peer: PeerId) -> bool {
+        is_fit(&self.default.router, peer)
+    }
+
     fn place(&self, meta: &MetaState, partitions: u32, source: Option<Origin>) -> NewLayout {
-        let (router, shared) = (&self.default.router, &self.default.router.handle.shared);
-        let is_fit = |peer| {
-            (peer == shared.peer || router.peers.is_connected(peer)) && shared.health.borrow().is_fit(peer)
-        };
-        NewLayout { voters: shared.plan(meta, &shared.absent()).place_database(partitions, is_fit), source }
+        let shared = &self.default.router.handle.shared;
+        NewLayout {
+            voters: shared.plan(meta, &shared.absent()).place_database(partitions, |peer| self.is_fit(peer)),
+            source,
+        }
     }
 
     fn layout(&self, id: LayoutId) -> Option<Arc<dyn Layout>> {

@@ -2,15 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::ReadMode;
-use kotoba_graph::copy::{PageReply, PageRequest};
+use kotoba_graph::copy::{PageReply, PageRequest, Pass};
 use kotoba_node::handle::{Command, ReadUntil, of_request};
 use kotoba_placement::PartitionId;
 use kotoba_rpc::error::ClusterError;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::node::is_fit;
 use crate::{backoff, manager::TransactionManager, read::remote::RemoteRequest};
 
 const THROTTLE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -79,6 +80,28 @@ impl<'a> Partitions<'a> {
         );
         barrier.await.map_err(|_| ClusterError::NoLeader)?.map_err(|error| of_request(error, partition))?;
         self.manager.step(true, move || reads.copy_page(partition, &request)).await?
+    }
+
+    /// See [`Layout::is_founded`](kotoba_jobs::Layout::is_founded).
+    pub(crate) async fn is_founded(self, partition: PartitionId) -> bool {
+        let (router, copy) = (&self.manager.router, self.manager.layout().id);
+        let serves = |peer| async move {
+            let request = PageRequest { copy, pass: Pass::Loaded, after: Vec::new(), sealed: None };
+            if peer == router.peer() {
+                return self.read_own_page(partition, request).await.is_ok();
+            }
+            let request = RemoteRequest::Page(partition, request);
+            let asking = self.manager.reads.send_remote::<Result<PageReply, String>>(
+                peer,
+                &request,
+                router.deadline / 2,
+            );
+            !is_fit(router, peer) || matches!(asking.await, Some(Ok(_)))
+        };
+        let meta = router.routing.meta();
+        let voters = meta.map.partition(partition).into_iter().flat_map(|group| group.data_voters());
+        let asking = join_all(Vec::from_iter(voters.map(|place| serves(place.peer))));
+        !asking.await.contains(&false)
     }
 
     /// See [`Layout::throttle`](kotoba_jobs::Layout::throttle).

@@ -147,6 +147,7 @@ impl<V: Send + 'static> Driver<V> {
                 done.answer();
             }
             ApplyEvent::Founded(group, digest, seal) => self.on_founded(group, digest, seal),
+            ApplyEvent::Cloned(group, cloned) => self.on_cloned(group, cloned),
             ApplyEvent::Installed(reached @ Reached { group, index, digest, .. }) => {
                 self.shared.metrics.snapshots.installed.inc();
                 watcher::applied(group, index, digest);

@@ -1,12 +1,16 @@
 //! Creates this node's founding replicas of a new database. The initial state is made durable in the store, then in the log, and then the
 //! replica starts.
 //!
-//! A founder with no record in the log has neither voted nor acknowledged anything, so after a crash it repeats these steps.
+//! A founder with no record in the log has neither voted nor acknowledged anything, so after a crash it repeats these steps. For the same
+//! reason, a founder that cannot clone its source may start empty.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use kotoba_consensus::raft::{GroupId, Input, Message, PeerId, Position, ReplicaId, Restored};
-use kotoba_graph::seal::Seal;
+use kotoba_graph::{
+    copy::{CloneRequest, Cloned},
+    seal::Seal,
+};
 use kotoba_placement::database::Directory;
 use kotoba_storage::wal::Payload;
 
@@ -23,6 +27,9 @@ pub(super) struct Founding {
     founders: BTreeMap<GroupId, Founder>,
     /// Groups not yet submitted to the applier.
     unsent: Vec<(GroupId, Position)>,
+    unsent_clones: Vec<CloneRequest>,
+    /// The source of a clone was not ready.
+    must_retry: bool,
     /// Vote requests that arrived before their replica existed. Dropping them would delay the first election by a timeout.
     vote_requests: BTreeMap<GroupId, (Option<PeerId>, Message)>,
 }
@@ -47,8 +54,21 @@ impl Founding {
         self.founders.contains_key(&group)
     }
 
-    pub(super) fn add(&mut self, held: HeldGroup, layout: Arc<LayoutState>, first: Restored) {
-        self.unsent.push((held.group, first.start.position));
+    pub(super) fn is_empty(&self) -> bool {
+        self.founders.is_empty()
+    }
+
+    pub(super) fn add(
+        &mut self,
+        directory: &Directory,
+        held: HeldGroup,
+        layout: Arc<LayoutState>,
+        first: Restored,
+    ) {
+        match CloneRequest::of(directory, held.group, first.start.position) {
+            Some(request) => self.unsent_clones.push(request),
+            None => self.unsent.push((held.group, first.start.position)),
+        }
         self.founders.insert(held.group, Founder { held, layout, first });
     }
 
@@ -65,6 +85,30 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn submit_foundings(&mut self) {
         if !self.founding.unsent.is_empty() {
             self.applier.send(Job::Found(std::mem::take(&mut self.founding.unsent)));
+        }
+        if !self.founding.unsent_clones.is_empty() {
+            let requests = std::mem::take(&mut self.founding.unsent_clones);
+            self.applier.send(Job::Clone { requests, applier: self.applier.sender() });
+        }
+    }
+
+    pub(super) fn on_cloned(&mut self, group: GroupId, cloned: Cloned) {
+        if let Cloned::Founded(digest) = cloned {
+            return self.on_founded(group, digest, Seal::LOADING);
+        }
+        let Some(Founder { held, layout, .. }) = self.founding.founders.remove(&group) else { return };
+        if cloned == Cloned::Refused && self.wanted(group) == Some(held.id) {
+            self.begin_empty(group, held.id, layout);
+            watcher::state_changed(self.replicas.node());
+        } else {
+            self.founding.must_retry = true;
+        }
+    }
+
+    /// Consults the directory again, in which the clone may have ended.
+    pub(super) fn retry_clones(&mut self) {
+        if std::mem::take(&mut self.founding.must_retry) {
+            self.begin_replicas();
         }
     }
 

@@ -64,6 +64,7 @@ impl<V: Send + 'static> Driver<V> {
         let groups = self.groups_due();
         self.check_disk_space();
         self.connections.update(&self.peers.connected());
+        self.retry_clones();
         self.inspect_replicas(&groups);
         self.change_members_of(&groups);
         self.evacuate_if_unfit();

@@ -92,8 +92,12 @@ impl<V: Send + 'static> Driver<V> {
             return self.fail(group, &GroupFault::new(ErrorCode::DataDirDamaged, what));
         }
         if let Some(first) = first_state(&directory, group, id) {
-            return self.founding.add(HeldGroup::empty(group, id), layout, first);
+            return self.founding.add(&directory, HeldGroup::empty(group, id), layout, first);
         }
+        self.begin_empty(group, id, layout);
+    }
+
+    pub(super) fn begin_empty(&mut self, group: GroupId, id: ReplicaId, layout: Arc<LayoutState>) {
         let settings = self.settings.replica.settings(group, id);
         tracing::info!(%group, replica = %id, "a new replica begins");
         self.replicas.begin(self.now, group, settings, Restored::default(), routes_of(&self.meta, group));

@@ -28,9 +28,12 @@ impl<V: Send + 'static> Driver<V> {
         self.builder.send(BuildJob::Scrub { applied: self.applied_indexes(), reply });
     }
 
+    /// Whether a replica that does not run may have rows: it is being removed, or founded as a clone.
     pub(super) fn has_leftovers(&self) -> bool {
         let directory = self.shared.directory();
-        self.replicas.has_removals() || self.groups.keys().any(|group| directory.has_ended(*group))
+        self.replicas.has_removals()
+            || !self.founding.is_empty()
+            || self.groups.keys().any(|group| directory.has_ended(*group))
     }
 
     fn applied_indexes(&self) -> Vec<(GroupId, Index)> {

@@ -15,6 +15,7 @@ use kotoba_txn::{Holder, Timestamp};
 use super::{
     Entries, Page, PageReply, PageRequest, Pass, Record, convergence::Convergence, sessions::CopiedSessions,
 };
+use crate::state::rows::RECORD;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -22,6 +23,8 @@ pub enum Step {
     Pin,
     /// Read pages, and call [`Copier::on_pages`]. Those of [`Pass::Loaded`] are the targets'.
     Read(Vec<(PartitionId, PageRequest)>),
+    /// Wait until the targets of a clone are founded. If they are not, restart the copy as an ordinary branch.
+    AwaitFounders,
     /// Have the targets commit these entries.
     Write(Vec<(PartitionId, Vec<Bytes>)>),
     /// Let the clients of each source propose about so many bytes until the next such step.
@@ -55,6 +58,8 @@ pub struct Copier {
     balance: u128,
     /// The timestamp of the last pin.
     pinned: Timestamp,
+    /// The targets may not exist yet.
+    awaits_founders: bool,
     convergence: Convergence,
     /// Where the pass of the changes stood when the sessions were first copied. That happens once, shortly before the seal.
     interrupted: Option<Vec<(PartitionId, PageRequest)>>,
@@ -74,6 +79,7 @@ impl Copier {
             requests: Vec::new(),
             balance: 0,
             pinned: Timestamp::ZERO,
+            awaits_founders: matches!(source, CopySource::Clone { .. }),
             convergence: Convergence::default(),
             interrupted: None,
             sessions: CopiedSessions::default(),
@@ -144,6 +150,7 @@ impl Copier {
             request.after = page.after;
             has_more |= page.has_more;
         }
+        self.steps.extend(std::mem::take(&mut self.awaits_founders).then_some(Step::AwaitFounders));
         self.steps.push_back(Step::Write(entries.encode()));
         let PageRequest { pass, sealed, after, .. } = self.requests[0].1.clone();
         match (pass, sealed) {
@@ -187,14 +194,17 @@ impl Copier {
     }
 
     fn continue_bulk(&mut self) {
-        let pass = if let CopySource::Branch { below, .. } = self.source {
-            Pass::Snapshot(Timestamp(below))
-        } else {
-            Pass::Pinned
-        };
+        let pass = self.source.branch_point().map_or(Pass::Pinned, |below| Pass::Snapshot(Timestamp(below)));
         if self.checkpoint.partition < self.sources {
-            let request =
-                PageRequest { copy: self.target, pass, after: self.checkpoint.after.clone(), sealed: None };
+            // A clone has the versions. The constraints, the users and the next id can change under a pin, so they come through the log.
+            let first =
+                if matches!(self.source, CopySource::Clone { .. }) { vec![RECORD] } else { Vec::new() };
+            let request = PageRequest {
+                copy: self.target,
+                pass,
+                after: first.max(self.checkpoint.after.clone()),
+                sealed: None,
+            };
             self.requests = vec![(PartitionId(self.checkpoint.partition), request)];
         } else if pass == Pass::Pinned {
             self.steps.push_back(Step::Pin);
@@ -235,6 +245,7 @@ mod tests {
         for source in [
             CopySource::Own(LayoutId(0)),
             CopySource::Branch { layout: LayoutId(0), below: 5, is_past: false },
+            CopySource::Clone { layout: LayoutId(0), below: 5 },
         ] {
             let mut is_erased = false;
             let read = |partition, _| {

@@ -5,13 +5,13 @@
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position};
-use kotoba_placement::database::SealEpoch;
 use kotoba_store::graph_store::{Batch, GraphStore, StoreError};
 use kotoba_txn::Timestamp;
 
 use crate::state::{
     changes::Activation,
     digest::row_sum,
+    horizon::Horizon,
     layout, level,
     rows::{self, Applied},
     seal::Seal,
@@ -35,18 +35,31 @@ pub fn create_target<S: GraphStore>(
     group: GroupId,
     position: Position,
 ) -> Result<u128, StoreError> {
-    let (level, activation) =
-        (FeatureLevel::COMMIT_IDS, Activation { index: Index::ZERO, floor: Timestamp::ZERO });
-    let (mut batch, mut digest) = (Batch::new(), 0_u128);
-    for (key, row) in [
-        (level::key(group), level::row_with(level, Some(activation)).into()),
-        (Seal::key(group), Seal { epoch: SealEpoch::LOADING, timestamp: Timestamp::ZERO }.encode()),
+    let activation = Activation { index: Index::ZERO, floor: Timestamp::ZERO };
+    let (batch, digest) = first_rows(group, position, activation, &Horizon::default(), 0);
+    store.commit(batch).map(|()| digest)
+}
+
+/// The rows that complete a target's first state, and its digest. `digest` is that of the rows that it has already.
+pub(super) fn first_rows(
+    group: GroupId,
+    position: Position,
+    activation: Activation,
+    horizon: &Horizon,
+    mut digest: u128,
+) -> (Batch, u128) {
+    let rows = [
+        (level::key(group), level::row_with(FeatureLevel::COMMIT_IDS, Some(activation)).into()),
+        (Seal::key(group), Seal::LOADING.encode()),
         (key(group), 0_u128.to_le_bytes().into()),
-    ] {
+    ];
+    let horizon = (*horizon != Horizon::default()).then(|| (Horizon::key(group), horizon.encode()));
+    let mut batch = Batch::new();
+    for (key, row) in rows.into_iter().chain(horizon) {
         digest = digest.wrapping_add(row_sum(&key, &row));
         batch.put(key, row);
     }
     batch.put(layout::key(group), layout::ROW);
     batch.put(Applied::key(group), Applied { position, digest }.encode());
-    store.commit(batch).map(|()| digest)
+    (batch, digest)
 }

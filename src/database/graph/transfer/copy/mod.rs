@@ -7,10 +7,12 @@
 //! | `pin` | keeps a source append-only while it is read |
 //! | `page` | reads a source |
 //! | `load` | writes a target |
+//! | `clone` | founds a target with the rows of its source |
 //! | `convergence` | throttles the writers of a source |
 //! | `sessions` | avoids copying a session's outcomes twice |
 //! | `copier` | the order of these steps |
 
+mod clone;
 mod convergence;
 mod copier;
 pub(crate) mod load;
@@ -25,6 +27,7 @@ use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    clone::{CloneRequest, Cloned, clone_partitions},
     copier::{Copier, Step},
     load::create_target,
     page::{PAGE_BYTES, Page, PageReply, PageRequest, Pass, read_page},
@@ -39,7 +42,7 @@ pub use crate::state::session::SessionCopy;
 pub enum CopyEntry {
     /// Pins a source for a copy, and raises its clock to an issued timestamp.
     Pin(LayoutId, Timestamp),
-    /// Removes the pins of the copies below this one.
+    /// Removes the pins of the copies below this one. From feature level 11 they cannot pin the partition again.
     Release(LayoutId),
     /// The outcome is `Refused` if the partition is not being loaded, or a record does not fit.
     Load(Vec<Record>),

@@ -21,8 +21,9 @@ impl Model {
         self.manifest.next_id += 1;
         let file = self.manifest.next_id;
         self.manifest.files.insert(file, FileUsage { bytes, live_bytes: bytes, ..FileUsage::default() });
-        let table = |bytes| Table { file, data_bytes: bytes, ..Table::default() };
-        let tables = (0..bytes).step_by(1 << 30).map(|offset| table((bytes - offset).min(1 << 30) as u32));
+        let table = |offset, bytes| Table { file, offset, data_bytes: bytes, ..Table::default() };
+        let tables =
+            (0..bytes).step_by(1 << 30).map(|offset| table(offset, (bytes - offset).min(1 << 30) as u32));
         Arc::new(Run { since, rows: bytes, overwrites, tables: tables.collect(), ..Run::default() })
     }
 

@@ -12,10 +12,7 @@ use kotoba_consensus::raft::{GroupId, GroupMap, Position};
 use kotoba_graph::snapshot::ImportError;
 use kotoba_placement::GroupIdExt as _;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_runtime::{
-    fs,
-    thread::{self, Outbox},
-};
+use kotoba_runtime::{fs, thread::Outbox};
 use kotoba_store::graph_store::GraphStore;
 
 use super::{Applier, ApplyEvent, Job, Reached};
@@ -27,7 +24,7 @@ pub(crate) struct Install<V> {
     pub(crate) group: GroupId,
     pub(crate) position: Position,
     pub(crate) file: PathBuf,
-    /// The applier's queue. Only an installation holds it, so that the applier ends when the driver does.
+    /// The applier's queue. Only background work holds it, so that the applier ends when the driver does.
     pub(crate) applier: Outbox<Job<V>>,
 }
 
@@ -70,7 +67,12 @@ impl<V> Installs<V> {
             | Job::View { group, .. }
             | Job::Forget { group } => Some(*group),
             // A group is founded before it can receive a snapshot.
-            Job::Found(_) | Job::Imported(_) | Job::Persist { .. } | Job::Stop => None,
+            Job::Found(_)
+            | Job::Clone { .. }
+            | Job::Cloned(_)
+            | Job::Imported(_)
+            | Job::Persist { .. }
+            | Job::Stop => None,
         };
         match group.and_then(|group| self.deferred.get_mut(&group)) {
             Some(deferred) => deferred.push(job),
@@ -82,18 +84,6 @@ impl<V> Installs<V> {
     /// Abandons the installations that have not begun. Their files stay, so the next start finishes them.
     pub(super) fn abandon_queued(&mut self) {
         self.queue.truncate(1);
-    }
-}
-
-/// Reports an import's result when it is dropped, which a panic also does.
-struct ImportGuard<V> {
-    applier: Outbox<Job<V>>,
-    result: Result<(), ImportError>,
-}
-
-impl<V> Drop for ImportGuard<V> {
-    fn drop(&mut self) {
-        _ = self.applier.send(Job::Imported(std::mem::replace(&mut self.result, Ok(()))));
     }
 }
 
@@ -121,14 +111,9 @@ impl<S: GraphStore> Applier<S> {
             return;
         };
         let failed = ImportError::Read(std::io::Error::other("the thread of its import has failed"));
-        let mut guard = ImportGuard { applier: applier.clone(), result: Err(failed) };
-        let (store, file) = (self.store.clone(), file.clone());
-        // If no thread can be started, the guard reports that.
-        _ = thread::spawn("installer", async move {
-            guard.result = snapshots::import(&store, group, position, &file);
-            // A node that stops must be able to close the store once the applier has ended.
-            drop(store);
-            drop(guard);
+        let file = file.clone();
+        self.in_background("installer", applier.clone(), Job::Imported(Err(failed)), |store| async move {
+            Job::Imported(snapshots::import(&store, group, position, &file))
         });
     }
 

@@ -4,6 +4,8 @@
 //! batch, and reports the applied index and the proposers' results. It also takes the views that snapshots are built from. `install`
 //! replaces a group's state with a snapshot, which must happen between two of its entries.
 
+mod background;
+mod clone;
 mod install;
 
 use std::{
@@ -14,10 +16,18 @@ use std::{
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, GroupMap, Index, Position};
-use kotoba_graph::{SharedLiveNodes, VerifyId, seal::Seal, snapshot::ImportError};
+use kotoba_graph::{
+    SharedLiveNodes, VerifyId,
+    copy::{CloneRequest, Cloned},
+    seal::Seal,
+    snapshot::ImportError,
+};
 use kotoba_placement::{MetaGroup, MetaState, database::LayoutId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_runtime::{fs, thread::Inbox};
+use kotoba_runtime::{
+    fs,
+    thread::{Inbox, Outbox},
+};
 use kotoba_storage::wal::Entry;
 use kotoba_store::graph_store::{GraphStore, StoreError};
 use kotoba_txn::Timestamp;
@@ -44,6 +54,10 @@ pub(crate) enum Job<V> {
     Resume { group: GroupId, applied: Index, is_lost: bool },
     /// Make the initial states of a new database's groups durable.
     Found(Vec<(GroupId, Position)>),
+    /// Like `Found`, for the partitions of a clone. `applier` is the applier's own queue.
+    Clone { requests: Vec<CloneRequest>, applier: Outbox<Job<V>> },
+    /// The thread of a `Clone` has ended.
+    Cloned(Vec<(GroupId, Cloned)>),
     /// Replace a group's state with a received snapshot.
     Install(Install<V>),
     /// The import of a snapshot has ended.
@@ -122,6 +136,8 @@ pub(crate) enum ApplyEvent {
     Installed(Reached),
     /// A group's initial state, which has this digest, is durable.
     Founded(GroupId, u128, Seal),
+    /// An attempt to clone a partition has ended, and its result is durable.
+    Cloned(GroupId, Cloned),
     /// The meta group's state changed.
     Meta(Arc<MetaState>),
     /// A group's feature level has changed.
@@ -151,6 +167,8 @@ pub(crate) struct Applier<S: GraphStore> {
     /// The groups' applied indexes at each of these store commit counts.
     marks: VecDeque<(u64, Vec<(GroupId, Index)>)>,
     installs: Installs<S::View>,
+    /// The threads that are cloning partitions.
+    cloning: usize,
     is_stopping: bool,
     living: Arc<SharedLiveNodes>,
     map_file: MapFile,
@@ -179,6 +197,7 @@ impl<S: GraphStore> Applier<S> {
             applied: GroupMap::default(),
             marks: VecDeque::new(),
             installs: Installs::default(),
+            cloning: 0,
             is_stopping: false,
             living: Arc::new(living),
             map_file,
@@ -195,7 +214,7 @@ impl<S: GraphStore> Applier<S> {
         while let Some(job) = jobs.recv().await {
             self.guard.pass().await;
             self.run(job).await;
-            if self.is_stopping && self.installs.is_empty() {
+            if self.is_stopping && self.installs.is_empty() && self.cloning == 0 {
                 return self.persist_at_stop();
             }
         }
@@ -221,6 +240,8 @@ impl<S: GraphStore> Applier<S> {
                 self.failed.extend(is_lost.then_some(group));
             }
             Job::Found(groups) => self.found(&groups).await,
+            Job::Clone { requests, applier } => self.begin_clones(requests, applier),
+            Job::Cloned(results) => self.on_cloned(results).await,
             Job::Install(install) => self.install(install).await,
             Job::Imported(imported) => {
                 for job in self.on_imported(imported).await {
