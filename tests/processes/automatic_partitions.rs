@@ -141,3 +141,25 @@ async fn an_export_outlives_repartitionings() {
     assert!(lines.iter().eq(&expected), "{} lines of {}", lines.len(), expected.len());
     cluster.finish();
 }
+
+/// The export stalls on its full pipe until the layout in which it began is deleted.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full slow-tests"]
+async fn a_cypher_export_outlives_its_layout() {
+    let (cluster, client) = start_alone(1, "").await;
+    let create = "UNWIND range(1, 2000) AS i WITH i, reduce(text = '', j IN range(1, 300) | text + '0123456789') AS text \
+                  CREATE ({i: i, text: text})-[:R {i: i, text: text}]->()";
+    rows(&client, create).await;
+    let mut command = Command::new(crate::program());
+    command.args(["export", "--format=cypher", "--endpoints", &cluster.nodes[0].address]);
+    without_settings(command.stdout(Stdio::piped()));
+    let mut export = Killed(command.spawn().unwrap());
+    let (mut pipe, mut exported) = (export.0.stdout.take().unwrap(), String::new());
+    (&mut pipe).take(100_000).read_to_string(&mut exported).unwrap();
+    rows(&client, "ALTER DATABASE neo4j SET OPTION partitions 3").await;
+    tokio::time::sleep(Duration::from_secs(70)).await;
+    pipe.read_to_string(&mut exported).unwrap();
+    assert!(export.0.wait().unwrap().success());
+    assert_eq!(["{id: ", "{from: "].map(|row| exported.matches(row).count()), [4000, 2000]);
+    cluster.finish();
+}

@@ -1,4 +1,4 @@
-//! `export --format cypher`: one snapshot as a script for cypher-shell or `import`, with its constraints and indexes.
+//! `export --format cypher`: a graph as a script for cypher-shell or `import`, with its constraints and indexes.
 //!
 //! As in APOC's dumps, nodes get a temporary label and id by which relationships find them.
 
@@ -16,8 +16,8 @@ use kotoba_query::{Identifier, Map, MapLiteral, NodeId, Value};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::time::timeout;
 
-use super::scan;
-use crate::{output, progress::Count};
+use super::scan::Graph;
+use crate::output;
 
 const LABEL: &str = "`DUMP IMPORT LABEL`";
 const ID: &str = "`DUMP IMPORT ID`";
@@ -39,22 +39,19 @@ struct Dump {
     bytes: usize,
 }
 
-pub(super) async fn run(client: &Client) -> Result<(), ClusterError> {
+pub(super) async fn run(mut graph: Graph) -> Result<(), ClusterError> {
     let mut dump = Dump { out: BufWriter::new(io::stdout()), batches: BTreeMap::new(), bytes: 0 };
-    let (mut node, mut progress) = (client.statements().await?, Count::new("nodes and relationships read"));
-    let schema = schema(&mut node).await?;
+    let schema = schema(&mut graph.client().statements().await?).await?;
     // The temporary index comes first, so that `import` recognises a dump that is cut off anywhere behind it.
     dump.write(&format!("CREATE INDEX {INDEX} IF NOT EXISTS FOR (n:{LABEL}) ON (n.{ID});\n"))?;
     for statement in schema.iter().filter(|statement| !statement.contains(LABEL)) {
         dump.write(&format!("{statement};\n"))?;
     }
     dump.write("CALL db.awaitIndexes(300);\n")?;
-    node.begin().await?;
-    for statement in scan::STATEMENTS {
-        scan::run(&mut node, statement, &mut progress, |entity| dump.add(entity)).await?;
+    for kind in Graph::KINDS {
+        graph.scan(kind, |line| dump.add(&line.into_value()?)).await?;
         dump.flush()?;
     }
-    node.roll_back().await?;
     let clean =
         format!("MATCH (n:{LABEL}) CALL {{ WITH n REMOVE n:{LABEL}, n.{ID} }} IN TRANSACTIONS OF 10000 ROWS");
     // The empty transaction tells `query --file` that the script has its own, even if the graph is empty.

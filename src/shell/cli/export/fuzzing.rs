@@ -27,7 +27,7 @@ pub fn export(entities: &[FileEntity], format: &str) -> Result<Vec<u8>, ClusterE
     match Format::from_str(format, false).expect("the format exists") {
         Format::Graph => output::whole(lines.try_for_each(|line| line.write(&mut names, &mut out)))?,
         Format::Apoc => output::whole(lines.try_for_each(|line| line.write_apoc(&mut names, &mut out)))?,
-        Format::Cypher | Format::Parquet => unreachable!("they are written from a cluster's statements"),
+        Format::Cypher | Format::Parquet => unreachable!("they need a cluster"),
         Format::Csv => {
             let mut table = Table::new()?;
             lines.try_for_each(|line| table.add(line, &mut names))?;

@@ -19,22 +19,22 @@ use std::{
 
 use kotoba_base::{hashed, limits::LABEL_BYTES_MAX};
 use kotoba_client::v1;
-use kotoba_graph::{Kind, Marks, Properties, json::properties_to_text};
+use kotoba_graph::{Kind, Marks, NodeBlock, Properties, json::properties_to_text};
+use kotoba_isolation::values;
+use kotoba_query::Value;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    wire::{convert::properties_from_wire, entities::marks_from_wire},
+    wire::{
+        convert::{self, properties_from_wire},
+        entities::marks_from_wire,
+    },
 };
 use serde_json::json;
 
-use self::pages::Scan;
 #[cfg(feature = "parquet")]
 pub(super) use self::parquet::LOSSES_KEY;
-use super::{
-    args::{Consistency, ExportArgs},
-    connect::connect,
-    history, output,
-    progress::Count,
-};
+use self::scan::Graph;
+use super::{args::ExportArgs, connect::connect, output};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Format {
@@ -45,9 +45,9 @@ pub(super) enum Format {
     Csv,
     /// JSON lines as APOC writes them.
     Apoc,
-    /// One snapshot as a Cypher script, with constraints and indexes.
+    /// A Cypher script, with constraints and indexes.
     Cypher,
-    /// One snapshot as Parquet files in --directory, one for each label and type.
+    /// Parquet files in --directory, one for each label and type.
     Parquet,
 }
 
@@ -63,35 +63,27 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
         crate::files::private::close_standard_output();
     }
     let client = connect(args.connect).await?;
-    if args.format == Format::Cypher {
-        return cypher::run(&client).await.map(|()| ExitCode::SUCCESS);
+    if args.format != Format::Cypher {
+        cypher::warn_of_schema(&client).await;
     }
-    cypher::warn_of_schema(&client).await;
+    let mut graph =
+        Graph::open(client, args.format, args.consistency.consistency, args.consistency.read_from()).await?;
+    if args.format == Format::Cypher {
+        return cypher::run(graph).await.map(|()| ExitCode::SUCCESS);
+    }
     #[cfg(feature = "parquet")]
     if let Some(directory) = &args.directory {
-        return parquet::run(&client, directory).await.map(|()| ExitCode::SUCCESS);
+        return parquet::run(graph, directory).await.map(|()| ExitCode::SUCCESS);
     }
-    let from = args.consistency.read_from();
-    let snapshot = if args.consistency.consistency == Consistency::Eventual {
-        None
-    } else {
-        history::call(&client, "CALL db.timestamp()", []).await?["timestamp"].as_u64()
-    };
-    let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
-    // Nodes come first, because edges name their ends by key and an end may be in any partition.
-    let mut names = Names::default();
+    let (mut out, mut names) = (BufWriter::with_capacity(1 << 16, io::stdout()), Names::default());
     let mut table = (args.format == Format::Csv).then(table::Table::new).transpose()?;
-    let mut progress = Count::new("nodes and edges read");
-    for kind in [Kind::Node, Kind::Edge] {
-        let write = |line: Line| {
-            progress.add(1);
-            match (&mut table, args.format) {
-                (Some(table), _) => table.add(line, &mut names),
-                (None, Format::Apoc) => output::whole(line.write_apoc(&mut names, &mut out)),
-                (None, _) => output::whole(line.write(&mut names, &mut out)),
-            }
+    for kind in Graph::KINDS {
+        let write = |line: Line| match (&mut table, args.format) {
+            (Some(table), _) => table.add(line, &mut names),
+            (None, Format::Apoc) => output::whole(line.write_apoc(&mut names, &mut out)),
+            (None, _) => output::whole(line.write(&mut names, &mut out)),
         };
-        Scan { client: client.clone(), kind, from: from.clone(), snapshot }.run(write).await?;
+        graph.scan(kind, write).await?;
     }
     table.map_or(Ok(()), |table| table.write(&mut out))?;
     output::whole(out.flush())?;
@@ -137,6 +129,21 @@ impl Line {
     fn of(marks: Option<v1::Marks>, mut entity: v1::Entity) -> Result<Self, ClusterError> {
         let properties = properties_from_wire(take(&mut entity.properties))?;
         Ok(Self { entity, properties, marks: marks.map(marks_from_wire).unwrap_or_default() })
+    }
+
+    /// The node or relationship as Cypher sees it.
+    fn into_value(self) -> Result<Value, ClusterError> {
+        let Self { entity, properties, marks } = self;
+        let block = NodeBlock { key: None, properties }.encode_with(&Marks { edge_key: None, ..marks });
+        let block = block.map_err(|error| {
+            ClusterError::new(ErrorCode::MalformedValue, format!("{}: {error}", entity.cid))
+        })?;
+        let digest = |cid: &str| convert::cid(cid).map(|cid| *cid.digest());
+        if entity.kind == Kind::Node.name() {
+            return values::node_of(digest(&entity.cid)?, &block).map(Value::Node);
+        }
+        let ends = [digest(&entity.source)?, digest(&entity.target)?];
+        values::relationship_of(digest(&entity.cid)?, &entity.label, ends, &block).map(Value::Relationship)
     }
 
     /// The properties as JSON, and behind them the members for its marks.

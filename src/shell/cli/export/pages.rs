@@ -28,6 +28,8 @@ pub(super) struct Scan {
     pub(super) from: ReadFrom,
     /// `None`: each page is an eventual read of a replica, which needs no majority.
     pub(super) snapshot: Option<u64>,
+    /// The key of a changed edge costs a request of its own.
+    pub(super) wants_edge_keys: bool,
 }
 
 /// Sorts like the rows of a partition.
@@ -118,10 +120,9 @@ impl Scan {
             None => self.client.scan_kind(partition, self.kind, at, PAGE, self.from.clone()).await?,
         };
         // Only an edge's first block has its key.
-        let changed = page
-            .entities
-            .iter()
-            .filter(|entity| entity.kind == Kind::Edge.name() && entity.version != entity.cid);
+        let changed = page.entities.iter().filter(|entity| {
+            self.wants_edge_keys && entity.kind == Kind::Edge.name() && entity.version != entity.cid
+        });
         let key_of = |cid: String| async move {
             let from = ReadFrom { partition: Some(partition), ..self.from.clone() };
             let first = self.client.block_or_outline(&cid, from).await?;

@@ -1,30 +1,53 @@
-//! The scans that stream a whole graph into an export.
+//! Reads a whole graph for an export.
 
-use kotoba_client::{Part, Statements};
-use kotoba_query::{Map, Value};
+use kotoba_client::{Client, ReadFrom};
+use kotoba_graph::Kind;
 use kotoba_rpc::error::ClusterError;
 
-use crate::progress::Count;
+use super::{Format, Line, pages::Scan};
+use crate::{args::Consistency, history, progress::Count};
 
-/// Nodes come first, because relationships refer to them.
-pub(super) const STATEMENTS: [&str; 2] = ["MATCH (n) RETURN n", "MATCH ()-[r]->() RETURN r"];
+/// A database at one snapshot, or as its replicas hold it.
+pub(super) struct Graph {
+    scan: Scan,
+    progress: Count,
+}
 
-/// Passes each entity that `statement` returns to `add`.
-pub(super) async fn run(
-    node: &mut Statements,
-    statement: &str,
-    progress: &mut Count,
-    mut add: impl FnMut(&Value) -> Result<(), ClusterError>,
-) -> Result<(), ClusterError> {
-    node.run(statement, &Map::new()).await?;
-    loop {
-        match node.next().await? {
-            Part::Columns(_) => {}
-            Part::Rows(rows) => {
-                progress.add(rows.len());
-                rows.iter().flatten().try_for_each(&mut add)?;
-            }
-            Part::Done(_) => return Ok(()),
-        }
+impl Graph {
+    /// Nodes come first, because edges refer to them and an end may be in any partition.
+    pub(super) const KINDS: [Kind; 2] = [Kind::Node, Kind::Edge];
+
+    pub(super) async fn open(
+        client: Client,
+        format: Format,
+        consistency: Consistency,
+        from: ReadFrom,
+    ) -> Result<Self, ClusterError> {
+        let snapshot = if consistency == Consistency::Eventual {
+            None
+        } else {
+            history::call(&client, "CALL db.timestamp()", []).await?["timestamp"].as_u64()
+        };
+        let wants_edge_keys = !matches!(format, Format::Cypher | Format::Parquet);
+        let scan = Scan { client, kind: Kind::Node, from, snapshot, wants_edge_keys };
+        Ok(Self { scan, progress: Count::new("nodes and edges read") })
+    }
+
+    pub(super) const fn client(&self) -> &Client {
+        &self.scan.client
+    }
+
+    /// Passes each entity of a kind to `add` once.
+    pub(super) async fn scan(
+        &mut self,
+        kind: Kind,
+        mut add: impl FnMut(Line) -> Result<(), ClusterError>,
+    ) -> Result<(), ClusterError> {
+        let scan = Scan { kind, ..self.scan.clone() };
+        let count = |line| {
+            self.progress.add(1);
+            add(line)
+        };
+        scan.run(count).await
     }
 }

@@ -1,4 +1,4 @@
-//! `export --format parquet`: one snapshot as a directory of tables, one for each label and relationship type.
+//! `export --format parquet`: a graph as a directory of tables, one for each label and relationship type.
 //!
 //! Rows wait in temporary files until the types of all columns are known.
 
@@ -12,13 +12,12 @@ use std::{
     sync::Arc,
 };
 
-use kotoba_client::Client;
 use kotoba_graph::Cid;
 use kotoba_query::{Node, Relationship, Value};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use self::table::Table;
-use super::scan;
+use super::scan::Graph;
 use crate::{files::private, output, progress::Count};
 
 /// The entry of a file's metadata that says, as JSON, which columns do not hold their properties as they were.
@@ -35,7 +34,7 @@ struct Tables {
     relationships: BTreeMap<Arc<str>, Table>,
 }
 
-pub(super) async fn run(client: &Client, directory: &Path) -> Result<(), ClusterError> {
+pub(super) async fn run(mut graph: Graph, directory: &Path) -> Result<(), ClusterError> {
     if directory.exists() && directory.read_dir().map_err(unwritable(directory))?.next().is_some() {
         let what = format!("{} is not empty; next: name a new directory", directory.display());
         return Err(ClusterError::new(ErrorCode::Usage, what));
@@ -43,13 +42,10 @@ pub(super) async fn run(client: &Client, directory: &Path) -> Result<(), Cluster
     let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // The directory appears whole or not at all.
     let staging = private::temporary_directory(".export", parent).map_err(unwritable(parent))?;
-    let (mut tables, mut progress) = (Tables::default(), Count::new("nodes and relationships read"));
-    let mut node = client.statements().await?;
-    node.begin().await?;
-    for statement in scan::STATEMENTS {
-        scan::run(&mut node, statement, &mut progress, |entity| tables.add(entity)).await?;
+    let mut tables = Tables::default();
+    for kind in Graph::KINDS {
+        graph.scan(kind, |line| tables.add(&line.into_value()?)).await?;
     }
-    node.roll_back().await?;
     let whole = staging.path().join("graph");
     kotoba_runtime::fs::create_private_dir(&whole).map_err(unwritable(parent))?;
     let files = tables.write(&whole)?;
