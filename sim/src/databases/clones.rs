@@ -7,6 +7,7 @@ use kotoba_db_cluster::{
         copy::{CloneRequest, Cloned, clone_partitions},
         digest::full_digest,
     },
+    placement::{GroupIdExt as _, database::LayoutId},
     raft::{GroupId, Position, Term},
 };
 use kotoba_store::graph_store::{GraphStore as _, KeyRange, MemoryStore, MemoryView, Order, ReadView as _};
@@ -61,8 +62,15 @@ impl World {
         self.cluster.partitions.contains_key(&group)
     }
 
-    /// A founder may be late, and its directory may be stale.
-    pub(super) fn check_late_founders(&mut self, source: GroupId) {
+    /// Founders do not wait for the coordinator. One may also be late, and have a stale directory.
+    pub(super) fn on_source_changed(&mut self, source: GroupId) {
+        for (_, database) in self.cluster.directory().iter() {
+            if let Some(copy) =
+                database.copy.as_ref().filter(|copy| copy.source.layout() == Some(LayoutId::of(source)))
+            {
+                self.found_clone(copy.target.group(source.local()));
+            }
+        }
         let partitions = &self.cluster.partitions;
         let differs = |FirstState { request, rows }: &&FirstState| {
             request.source == source

@@ -370,7 +370,7 @@ impl World {
     ) -> Result<Response, ClusterError> {
         self.trace.event(self.time, layout.0, &entry);
         let response = self.cluster.partition(layout, partition)?.commit(entry);
-        self.check_late_founders(layout.group(partition.group()));
+        self.on_source_changed(layout.group(partition.group()));
         Ok(response)
     }
 }

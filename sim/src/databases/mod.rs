@@ -84,7 +84,7 @@ struct Profile {
     lost_objects: u32,
     /// The measuring window of automatic repartitioning. `None`: all partition counts are stated.
     split_window: Option<u64>,
-    /// Per thousand polls, the founders of a clone are not done yet. `None`: no branch is a clone.
+    /// Per thousand chances, the founders of a clone let one pass. `None`: no branch is a clone.
     slow_founders: Option<u32>,
 }
 

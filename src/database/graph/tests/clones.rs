@@ -2,13 +2,19 @@
 
 use kotoba_placement::{GroupIdExt as _, database::LayoutId};
 use kotoba_store::graph_store::{KeyRange, Order, ReadView};
-use kotoba_txn::Timestamp;
+use kotoba_txn::{Attempt, Holder, Timestamp};
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
 use crate::{
     history::HistoryEntry,
-    state::{content, digest::full_digest, level::level_entry, single::Extras, transaction::RowKey},
+    state::{
+        content,
+        digest::full_digest,
+        level::level_entry,
+        single::Extras,
+        transaction::{Entry, RowKey, Write, entry_bytes},
+    },
     transfer::copy::{CloneRequest, Cloned, CopyEntry, clone_partitions},
 };
 
@@ -149,4 +155,18 @@ fn a_source_is_not_cloned_once_an_erased_node_has_its_key_again() {
     assert!(matches!(source.clone_below(below).0, Cloned::Founded(_)));
     source.write((0, 0, 0));
     assert_eq!(source.clone_below(below).0, Cloned::NotYet);
+}
+
+#[test]
+fn a_founder_waits_for_a_transaction_that_may_commit_below_the_branch_point() {
+    let mut source = Source::at_level(FeatureLevel::CLONES);
+    let attempt = Attempt { age: source.tick(), coordinator: 1, number: 1 };
+    let block = NodeBlock { key: None, properties: Properties::new() }.encode().unwrap();
+    let writes = vec![Write { place: RowKey::node(Cid::of(&block)), block: block.to_vec(), then: None }];
+    let lock = Entry::Lock { holder: Holder { attempt, primary: GroupId(1) }, writes };
+    source.apply(&entry_bytes("node", RequestId(1), RequestId(0), &lock));
+    let (decision, below) = (Some(source.tick()), source.pin());
+    assert_eq!(source.clone_below(below).0, Cloned::NotYet);
+    source.apply(&entry_bytes("node", RequestId(2), RequestId(0), &Entry::Finish { attempt, decision }));
+    assert_eq!(source.clone_below(below).1.len(), 1);
 }
