@@ -95,6 +95,7 @@ fn execute(Arguments { command, node }: Arguments) -> Result<ExitCode, ClusterEr
             command @ (Command::Restore(_)
             | Command::Archive { command: archive::ArchiveCommand::Restore(_) }),
         ) => (Role::LoneNode, dispatch(command)),
+        Some(command @ Command::Export(_)) => (Role::ReadingAhead, dispatch(command)),
         Some(command) => (Role::Client, dispatch(command)),
         None => {
             let settings = settings::Settings::gather(node, |name| std::env::var(name).ok())?;
@@ -115,6 +116,8 @@ fn execute(Arguments { command, node }: Arguments) -> Result<ExitCode, ClusterEr
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Client,
+    /// A client whose requests must not time out while a full pipe blocks its main thread.
+    ReadingAhead,
     Node,
     LoneNode,
 }
