@@ -37,6 +37,11 @@ impl Graph {
         &self.scan.client
     }
 
+    #[cfg(feature = "parquet")]
+    pub(super) const fn is_snapshot(&self) -> bool {
+        self.scan.snapshot.is_some()
+    }
+
     /// Passes each entity of a kind to `add` once.
     pub(super) async fn scan(
         &mut self,

@@ -12,13 +12,14 @@ use std::{
     sync::Arc,
 };
 
+use kotoba_client::{Client, Part};
 use kotoba_graph::Cid;
-use kotoba_query::{Node, Relationship, Value};
+use kotoba_query::{Map, Node, Relationship, Value};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use self::table::Table;
 use super::scan::Graph;
-use crate::{files::private, output, progress::Count};
+use crate::{connect::is_repartitioned, files::private, output, progress::Count};
 
 /// The entry of a file's metadata that says, as JSON, which columns do not hold their properties as they were.
 pub(crate) const LOSSES_KEY: &str = "kotoba.losses";
@@ -42,10 +43,7 @@ pub(super) async fn run(mut graph: Graph, directory: &Path) -> Result<(), Cluste
     let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // The directory appears whole or not at all.
     let staging = private::temporary_directory(".export", parent).map_err(unwritable(parent))?;
-    let mut tables = Tables::default();
-    for kind in Graph::KINDS {
-        graph.scan(kind, |line| tables.add(&line.into_value()?)).await?;
-    }
+    let tables = Tables::read(&mut graph).await?;
     let whole = staging.path().join("graph");
     kotoba_runtime::fs::create_private_dir(&whole).map_err(unwritable(parent))?;
     let files = tables.write(&whole)?;
@@ -57,6 +55,37 @@ pub(super) async fn run(mut graph: Graph, directory: &Path) -> Result<(), Cluste
 }
 
 impl Tables {
+    /// Statements read the projection, which takes half the time of a scan in pages. But they need a majority, and end with their layout.
+    async fn read(graph: &mut Graph) -> Result<Self, ClusterError> {
+        if graph.is_snapshot() {
+            let partitions = graph.client().partitions().await?;
+            match Self::query(graph.client()).await {
+                Err(error) if is_repartitioned(graph.client(), partitions, &error).await => {}
+                tables => return tables,
+            }
+        }
+        let mut tables = Self::default();
+        for kind in Graph::KINDS {
+            graph.scan(kind, |line| tables.add(&line.into_value()?)).await?;
+        }
+        Ok(tables)
+    }
+
+    async fn query(client: &Client) -> Result<Self, ClusterError> {
+        let (mut tables, mut progress) = (Self::default(), Count::new("nodes and edges read"));
+        let mut node = client.statements().await?;
+        node.begin().await?;
+        for statement in ["MATCH (n) RETURN n", "MATCH ()-[r]->() RETURN r"] {
+            node.run(statement, &Map::new()).await?;
+            while let part @ (Part::Columns(_) | Part::Rows(_)) = node.next().await? {
+                let Part::Rows(rows) = part else { continue };
+                progress.add(rows.len());
+                rows.iter().flatten().try_for_each(|entity| tables.add(entity))?;
+            }
+        }
+        node.roll_back().await.map(|()| tables)
+    }
+
     fn add(&mut self, entity: &Value) -> Result<(), ClusterError> {
         let id = |digest: [u8; 32]| Value::String(Cid::from_digest(digest).to_string().into());
         match entity {
