@@ -67,6 +67,36 @@ fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
     series(&scrape(&cluster.addresses()[node]).1)[&*format!("kotoba_search_index_{name}_total")]
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexes_and_the_projection_outlive_repartitionings() {
+    let (cluster, client) = crate::history::start_alone(2, "").await;
+    let rows = async |statement: &str| client.cypher(statement, &version(0)).await.unwrap().rows;
+    let projections = || series(&scrape(&cluster.addresses()[0]).1)["kotoba_projection_builds_total"];
+    rows("CREATE FULLTEXT INDEX words FOR (n:Note) ON EACH [n.text]").await;
+    rows("CALL db.awaitIndexes()").await;
+    rows("UNWIND range(1, 200) AS i CREATE (:Note {text: 'old'})-[:R]->()").await;
+    let counts = "RETURN COUNT { CALL db.index.fulltext.queryNodes('words', 'old') YIELD node RETURN node }, \
+                  COUNT { (:Note)-->() }";
+    for (left, partitions) in [(200, 3), (199, 1)] {
+        assert_eq!(rows(counts).await, [[left, left].map(Value::Integer)]);
+        eventually("a projection", WAIT_TIMEOUT, async || {
+            (projections() > 0.0).then_some(()).ok_or_else(String::new)
+        })
+        .await;
+        rows("MATCH (n:Note) WITH n LIMIT 1 DETACH DELETE n").await;
+        rows(&format!("ALTER DATABASE neo4j SET OPTION partitions {partitions}")).await;
+    }
+    assert_eq!(rows(counts).await, [[198, 198].map(Value::Integer)]);
+    let hits = || series(&scrape(&cluster.addresses()[0]).1)["kotoba_projection_hits_total"];
+    let before = hits();
+    assert_eq!(rows("MATCH (n:Note)-->()<--(n) RETURN count(*)").await, [[Value::Integer(0)]]);
+    assert_eq!(
+        [hits() - before, projections(), metric(&cluster, 0, "builds")].map(|count| count as u64),
+        [1; 3]
+    );
+    cluster.finish();
+}
+
 fn index_files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
     let entries = |path: PathBuf| path.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
     entries(cluster.nodes[node].data_dir.join("search")).flat_map(entries).collect()

@@ -24,14 +24,17 @@ use kotoba_isolation::{
     },
     reader::{Blocks, PartitionRead, View, partition_of},
 };
-use kotoba_node::handle::database::Phase;
+use kotoba_node::handle::{
+    database::Phase,
+    layout::{LayoutState, Stage},
+};
 use kotoba_placement::PartitionId;
 use kotoba_query::{EntityKind, IndexKey, NodeId, Projection, ProjectionBytes};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::errors,
 };
-use kotoba_runtime::left;
+use kotoba_runtime::{MutexExt as _, left};
 use kotoba_txn::Timestamp;
 use tokio::{
     sync::watch,
@@ -71,6 +74,8 @@ enum Interruption {
     Expired,
     TooLarge,
     Vetoed,
+    /// The previous layout has handed its projection over.
+    Superseded,
 }
 
 impl From<ClusterError> for Interruption {
@@ -96,17 +101,31 @@ struct Builder {
     fenced_at: Option<Instant>,
 }
 
-pub(super) async fn run(manager: Weak<TransactionManager>, mut demand: watch::Receiver<Demand>) {
+pub(super) async fn run(
+    manager: Weak<TransactionManager>,
+    layout: Arc<LayoutState>,
+    mut demand: watch::Receiver<Demand>,
+) {
     let (mut builder, mut written) = (Builder::default(), 0);
     loop {
         let is_watching = builder.latest.is_some()
             && demand.borrow().is_recent()
             && manager.upgrade().is_some_and(|manager| manager.database().phase() == Phase::Active);
-        let asked = match is_watching || builder.retained.has_old_versions() {
-            true => timeout(REFRESH, demand.changed()).await.ok(),
-            false => Some(demand.changed().await),
+        let waiting = async {
+            match is_watching || builder.retained.has_old_versions() {
+                true => timeout(REFRESH, demand.changed()).await.ok(),
+                false => Some(demand.changed().await),
+            }
+        };
+        let asked = tokio::select! {
+            biased;
+            () = layout.until(|stage| stage >= Stage::Retired), if builder.feed.is_some() => Some(Ok(())),
+            asked = waiting => asked,
         };
         let Some(manager) = manager.upgrade() else { return };
+        if layout.is_replaced() {
+            return builder.hand_over(&manager);
+        }
         let mut timestamp = demand.borrow_and_update().timestamp;
         // Not every entry counts: closing rounds log some too.
         if asked.is_none() && is_watching && builder.is_unread(&manager, demand.borrow().last_reader) {
@@ -149,6 +168,27 @@ impl Builder {
             && manager.router.partitions().all(|partition| manager.router.holds(partition))
     }
 
+    /// Gives the projection to the layout that has replaced this one, whose change rows reach back to it. The transactions that are still
+    /// open here keep their snapshots, or read the store.
+    fn hand_over(mut self, manager: &Arc<TransactionManager>) {
+        let successor = manager.current();
+        let is_usable = |feed: &mut Box<ProjectionRefresher<ProjectionSink>>| {
+            feed.through().is_some() && !Arc::ptr_eq(&successor, manager)
+        };
+        let feed = self.feed.take_if(is_usable);
+        self.discard(manager);
+        manager.projection.status.send_modify(|status| status.has_failed = true);
+        self.charge(manager, Some(0));
+        if feed.is_some() {
+            *successor.projection.inherited.locked() = feed;
+            let last_reader = manager.projection.demand.borrow().last_reader;
+            successor
+                .projection
+                .demand
+                .send_modify(|demand| demand.last_reader = demand.last_reader.max(last_reader));
+        }
+    }
+
     /// Does what statements have asked for. Returns a pause, after which to try again.
     async fn serve(&mut self, manager: &Arc<TransactionManager>, timestamp: Timestamp) -> Option<Duration> {
         let (status, began) = (&manager.projection.status, Instant::now());
@@ -177,7 +217,7 @@ impl Builder {
                 let pause = if errors::is_transient(&error) { RETRY } else { 10 * RETRY + began.elapsed() };
                 Some(pause.min(REBUILD / 2))
             }
-            Some(Interruption::Vetoed) => {
+            Some(Interruption::Vetoed | Interruption::Superseded) => {
                 self.discard(manager);
                 None
             }
@@ -246,6 +286,12 @@ impl Builder {
         timestamp: Timestamp,
         fenced: Option<FencedRound<Vec<PeerId>>>,
     ) -> Result<(), Interruption> {
+        let inherited = manager.projection.inherited.locked().take();
+        match inherited {
+            Some(feed) if self.latest.is_none() => self.feed = Some(feed),
+            Some(unused) => manager.scheduler.discard(unused),
+            None => {}
+        }
         if manager.projection.status.borrow().veto.is_some()
             || manager.projection.is_evicted.swap(false, Relaxed)
         {
@@ -254,7 +300,12 @@ impl Builder {
         let feed =
             self.feed.get_or_insert_with(|| Box::new(ProjectionRefresher::new(ProjectionSink::default())));
         let (since, lowest) = (feed.through(), feed.target());
-        let timestamp = timestamp.max(lowest);
+        let mut timestamp = timestamp.max(lowest);
+        // An inherited projection is published by its first round in this layout.
+        if since.is_some() && self.latest.is_none() {
+            timestamp =
+                timestamp.max(manager.timestamps.allocate_timestamp(manager.router.deadline()).await?);
+        }
         if since.unwrap_or_default() >= timestamp {
             return Ok(());
         }
@@ -296,6 +347,7 @@ impl Builder {
             self.round(manager, stop, &changed, &mut admitted).await?;
             if since.is_none() && self.latest.is_none() {
                 self.build_declared_indexes(manager).await?;
+                manager.router.handle.shared.metrics.projection.builds.inc();
                 let seconds = began.elapsed().as_secs_f32();
                 let mib = self.feed().sink.editor.bytes().total() >> 20;
                 tracing::debug!("the projection is built: {mib} MiB in {seconds:.1} s");
@@ -349,6 +401,9 @@ impl Builder {
             let (applied, next) = join(self.apply(manager, batch), reading).await;
             batch = applied.and(next.map_err(Interruption::Failed))?;
             if known.is_none() {
+                if manager.projection.inherited.locked().is_some() {
+                    return Err(Interruption::Superseded);
+                }
                 manager.projection.status.send_if_modified(|status| {
                     status.built_at = Some(Instant::now());
                     false

@@ -25,9 +25,10 @@ use std::{
     time::Duration,
 };
 
+use kotoba_graph::feed::ProjectionRefresher;
 use kotoba_isolation::{
     ProjectionWait,
-    projection::{ProjectionPin, ProjectionSnapshot},
+    projection::{ProjectionPin, ProjectionSink, ProjectionSnapshot},
 };
 use kotoba_node::routing::Router;
 use kotoba_query::{Benefit, Failure, IndexKey, Statement};
@@ -82,6 +83,8 @@ pub(crate) struct ProjectionService {
     /// A read-only transaction has begun without a fence.
     wants_fence: AtomicBool,
     quorum_reads: SingleFlight<bool>,
+    /// The projection of the layout that this one has replaced, until the builder takes it.
+    inherited: Mutex<Option<Box<ProjectionRefresher<ProjectionSink>>>>,
 }
 
 /// What the builder publishes.
@@ -147,13 +150,14 @@ impl ProjectionService {
             open: Mutex::default(),
             wants_fence: AtomicBool::new(false),
             quorum_reads: SingleFlight::default(),
+            inherited: Mutex::default(),
         }
     }
 
     /// Starts the builder, which does nothing until a statement wants the projection.
     pub(super) fn start(transactions: &Arc<TransactionManager>) {
         let (handle, demand) = (&transactions.router.handle, transactions.projection.demand.subscribe());
-        handle.spawn(builder::run(Arc::downgrade(transactions), demand));
+        handle.spawn(builder::run(Arc::downgrade(transactions), Arc::clone(&handle.layout), demand));
         handle.spawn(policy::run(Arc::downgrade(&transactions.projection)));
         let blocking = handle.database.blocking_fence.subscribe();
         handle.spawn(fence::lift_fences(Arc::downgrade(&transactions.projection), blocking));

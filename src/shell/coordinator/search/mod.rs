@@ -54,6 +54,8 @@ pub(super) struct SearchService {
     writers: WriterQueue,
     /// No index has files from before the erasure with this timestamp.
     built_after: AtomicU64,
+    /// How many indexers have their files open.
+    open_indexers: watch::Sender<usize>,
 }
 
 /// What an indexer shares with searches.
@@ -85,6 +87,7 @@ impl SearchService {
             writers: resources.writer_queue(),
             resources,
             built_after: AtomicU64::new(0),
+            open_indexers: watch::Sender::default(),
         }
     }
 

@@ -15,7 +15,7 @@ use kotoba_search::{self as search, IndexDirectory};
 use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 use super::{IndexId, indexer};
-use crate::{manager::TransactionManager, search::SearchIndexes};
+use crate::{databases::index_directory, manager::TransactionManager, search::SearchIndexes};
 
 /// The pause before a retry.
 const RETRY: Duration = Duration::from_secs(5);
@@ -93,6 +93,7 @@ impl Supervisor {
             }
             local.status.send_modify(|status| (status.contents, status.is_unavailable) = (None, true));
         }
+        manager.search.open_indexers.send_replace(self.indexers.len());
         // A node without replicas builds an index only for a search.
         let meta = manager.router.handle.meta();
         let has_replicas = manager.router.partitions().any(|partition| {
@@ -111,10 +112,12 @@ impl Supervisor {
                     let folder = IndexDirectory { path: indexes.path.with_file_name(""), ..*indexes };
                     // The indexer reports a failure.
                     _ = manager.step(true, move || folder.create()).await;
+                    inherit_files(manager, indexes.clone(), id).await;
                 }
                 let (stop, stopped) = oneshot::channel();
                 let indexer = indexer::run(Arc::downgrade(manager), index, local, directory, stopped);
                 self.indexers.insert(id, (stop, kotoba_runtime::spawn(indexer)));
+                manager.search.open_indexers.send_replace(self.indexers.len());
             }
         }
         if let Some(directory) = self.directory.clone().filter(|_| self.has_orphans) {
@@ -153,6 +156,19 @@ impl Supervisor {
         }
         Ok(())
     }
+}
+
+/// Moves an index's files from the layout that this one has replaced, unless it has its own. Its change rows reach back to their
+/// checkpoint. After any failure the index is built anew.
+async fn inherit_files(manager: &TransactionManager, indexes: IndexDirectory, id: IndexId) -> Option<()> {
+    let databases = manager.databases.upgrade()?;
+    let (previous, _) = *databases.directory().get(manager.database().id)?.retired.last()?;
+    let mut open_indexers = databases.get(previous)?.search.open_indexers.subscribe();
+    timeout(RETRY, open_indexers.wait_for(|count| *count == 0)).await.ok()?.ok()?;
+    let files = index_directory(databases.data_dir.as_ref(), previous)?.join(name_of(id));
+    let rename =
+        move || indexes.create().and_then(|()| std::fs::rename(files.path, indexes.join(name_of(id)).path));
+    manager.step(true, rename).await.ok()?.ok()
 }
 
 fn definitions(manager: &TransactionManager) -> Result<BTreeMap<IndexId, SearchIndex>, ClusterError> {

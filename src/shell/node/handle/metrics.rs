@@ -115,6 +115,8 @@ pub struct ProjectionMetrics {
     pub hits: Counter,
     /// Eligible statements that read the store instead.
     pub misses: Counter,
+    /// Complete builds from the store.
+    pub builds: Counter,
     /// Transactions that needed no timestamp, because a fence was in place.
     pub fenced_reads: Counter,
     /// The bytes of each of [`Self::PARTS`].
@@ -239,6 +241,7 @@ impl Metrics {
             "Statements that read the store for lack of a projection",
             &projection.misses,
         );
+        count("projection_builds", "Projections that were built from the store", &projection.builds);
         count(
             "projection_fenced_reads",
             "Transactions that began under a write fence",
