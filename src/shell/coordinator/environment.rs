@@ -86,11 +86,12 @@ impl Environment for TransactionManager {
     fn prefers_store_scan(&self, label: &str) -> bool {
         /// The store reads so many nodes in about a tenth of a second.
         const NODES_MAX: u64 = 10_000;
+        // A node without replicas has no estimate, and its build fetches the whole graph from other nodes.
         self.projection.latest().is_none()
             && self
                 .cardinality
                 .estimate(kotoba_query::Counted::Nodes(label))
-                .is_some_and(|nodes| nodes <= NODES_MAX)
+                .is_none_or(|nodes| nodes <= NODES_MAX)
     }
 
     fn want_projection(&self, timestamp: Timestamp) {
