@@ -4,19 +4,28 @@ use kotoba_db_cluster::error::ErrorCode;
 
 use crate::{
     erasure::files_below,
-    harness::{WAIT_TIMEOUT, eventually},
+    harness::{Draws, WAIT_TIMEOUT, eventually},
     history::{attempt, integer, rows, start, until_ok},
     load::Load,
 };
 
-const TEXT_BYTES: u64 = 200 * 600 * 36;
+const LETTERS: usize = 12_000;
+const TEXT_BYTES: u64 = 200 * LETTERS as u64;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_branch_takes_no_room_and_a_node_that_was_down_gets_a_snapshot() {
     let (mut cluster, client) = start(2).await;
-    let text = "reduce(text = '', j IN range(1, 600) | text + randomUUID())";
     rows(&client, "CREATE CONSTRAINT FOR (n:Text) REQUIRE n.i IS UNIQUE").await;
-    rows(&client, &format!("UNWIND range(1, 200) AS i CREATE (:Text {{i: i, text: {text}}})")).await;
+    // The intents of one large commit would make a file mostly garbage, and a compaction that overlaps a clone ends some sharing.
+    let mut random = Draws::new();
+    for first in (1..=200).step_by(10) {
+        let mut node = |i| {
+            let text = String::from_iter((0..LETTERS).map(|_| char::from(b'a' + random.below(26) as u8)));
+            format!("(:Text {{i: {i}, text: '{text}'}})")
+        };
+        rows(&client, &format!("CREATE {}", Vec::from_iter((first..first + 10).map(&mut node)).join(", ")))
+            .await;
+    }
     let load = Load::start(&cluster, 2, 2).await;
     rows(&client, "CREATE DATABASE early FROM neo4j").await;
     rows(&client, "USE early CREATE (:Text {i: 0})").await;
