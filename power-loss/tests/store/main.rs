@@ -271,7 +271,8 @@ fn what_finds_no_room_takes_none() {
         let mut batch = Batch::new();
         batch.insert(key.clone(), row.clone());
         store.commit(batch).expect("memory has room");
-        expected.insert(key, row);
+        let last = add_last_row(store, expected.len() as u8);
+        expected.extend([(key, row), (last, Vec::new())]);
     };
     let work = || {
         let store = open_default(directory.path()).expect("the directory is usable");
@@ -299,6 +300,14 @@ fn what_finds_no_room_takes_none() {
     assert!(rows(&store) == Ok(expected), "rows are lost");
 }
 
+/// Makes the next table of group 1 overlap all others, so that a merge has to rewrite it. Returns the row's key.
+fn add_last_row(store: &TablesStore, number: u8) -> Vec<u8> {
+    let (key, mut batch) = (vec![0, 0, 0, 1, 0, u8::MAX, number], Batch::new());
+    batch.insert(key.clone(), Vec::new());
+    store.commit(batch).expect("memory has room");
+    key
+}
+
 /// A row of its own in a group, with this many bytes of noise.
 fn add_noise(store: &TablesStore, group: u8, number: u8, bytes: usize) {
     let mut row = vec![0; bytes];
@@ -316,6 +325,7 @@ fn the_disk_is_full_when_only_a_merge_could_help_and_has_no_room() {
         disk::resize(3_000_000);
         for table in 0..140 {
             add_noise(&store, 1, table, if table < 8 { 225_000 } else { 1 });
+            add_last_row(&store, table);
             eventually("a table that has room is written", || store.persist().is_ok());
         }
         assert!(disk::refused() > 0, "the large merge has found no room");
@@ -332,7 +342,7 @@ fn the_disk_is_full_when_only_a_merge_could_help_and_has_no_room() {
         disk::refuse(|_| false);
         disk::resize(u64::MAX);
         eventually("it goes on when there is room", || store.persist().is_ok());
-        assert_eq!(rows(&store).map(|rows| rows.len()), Ok(140 + usize::from(last) + 1));
+        assert_eq!(rows(&store).map(|rows| rows.len()), Ok(2 * 140 + usize::from(last) + 1));
     };
     disk::watch(directory.path(), 1, u32::MAX, |_| {}, work);
 }
