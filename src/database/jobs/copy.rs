@@ -309,7 +309,8 @@ impl Driver<'_> {
         Ok(true)
     }
 
-    /// Returns whether every target of a clone has a leader. A majority would do, but a founder that comes after the switch needs a snapshot.
+    /// Returns whether every target of a clone has a leader. It first waits for all healthy founders rather than for a majority, because
+    /// one that starts after the switch needs a snapshot.
     async fn await_founders(&self) -> Result<bool, ClusterError> {
         let (jobs, target, began) = (self.jobs, &self.target, self.jobs.node.elapsed());
         let ask =

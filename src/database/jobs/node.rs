@@ -185,7 +185,7 @@ pub trait Layout: Send + Sync {
     /// Reads a page at any replica, after a read barrier.
     fn read_page<'a>(&'a self, partition: PartitionId, request: &'a PageRequest) -> Pending<'a, PageReply>;
 
-    /// Whether the partition's voters serve it, as far as their nodes are up and fit.
+    /// Whether the partition's replica runs on each of its voters whose node is healthy.
     fn is_founded(&self, partition: PartitionId) -> BoxFuture<'_, bool>;
 
     /// A read-only transaction at an issued timestamp.

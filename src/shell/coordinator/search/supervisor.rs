@@ -158,8 +158,8 @@ impl Supervisor {
     }
 }
 
-/// Moves an index's files from the layout that this one has replaced, unless it has its own. Its change rows reach back to their
-/// checkpoint. After any failure the index is built anew.
+/// Moves an index's files from the previous layout, unless the new layout already has some. The new layout has every change row since the
+/// files' checkpoint, so the index catches up. After any failure it is rebuilt.
 async fn inherit_files(manager: &TransactionManager, indexes: IndexDirectory, id: IndexId) -> Option<()> {
     let databases = manager.databases.upgrade()?;
     let (previous, _) = *databases.directory().get(manager.database().id)?.retired.last()?;

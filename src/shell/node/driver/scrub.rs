@@ -28,7 +28,7 @@ impl<V: Send + 'static> Driver<V> {
         self.builder.send(BuildJob::Scrub { applied: self.applied_indexes(), reply });
     }
 
-    /// Whether a replica that does not run may have rows: it is being removed, or founded as a clone.
+    /// Whether a replica that does not run may have rows: it is being removed, or it is being founded and may be a clone.
     pub(super) fn has_leftovers(&self) -> bool {
         let directory = self.shared.directory();
         self.replicas.has_removals()

@@ -56,6 +56,8 @@ pub enum Cloned {
     Refused,
 }
 
+/// Clones each request's source at its branch point, and returns the outcomes in the order of the requests.
+///
 /// # Errors
 /// If the store fails. The rows of all targets must be dropped then.
 pub fn clone_partitions<S: GraphStore>(
@@ -111,7 +113,7 @@ impl CloneRequest {
         commit: &dyn Fn(Batch) -> Result<(), StoreError>,
     ) -> Result<Cloned, StoreError> {
         let group = self.target;
-        // The source has gone on since it was checked. Change rows are complete only above the floor.
+        // The source may have applied more entries since it was checked. Change rows are complete only above the floor.
         let activation = level::activation_of(view, group)?.filter(|since| since.floor < self.below);
         let (Some(applied), Some(activation), true) =
             (rows::applied(&view, group)?, activation, self.is_ready(view, group)?)

@@ -55,7 +55,7 @@ pub(super) async fn run(mut graph: Graph, directory: &Path) -> Result<(), Cluste
 }
 
 impl Tables {
-    /// Statements read the projection, which takes half the time of a scan in pages. But they need a majority, and end with their layout.
+    /// Statements read the projection, which is faster than a paged scan. But they need a majority, and fail once their layout is deleted.
     async fn read(graph: &mut Graph) -> Result<Self, ClusterError> {
         if graph.is_snapshot() {
             let partitions = graph.client().partitions().await?;
