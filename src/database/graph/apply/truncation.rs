@@ -138,7 +138,7 @@ impl Applying<'_> {
     pub(crate) fn remove_entity(&mut self, entity: &Stored) -> Result<(), StoreError> {
         let (group, identity, mut keys) = (self.group, entity.identity, entity.key_rows(self.group));
         keys.push(entity.key.clone());
-        keys.extend(entity.head.id.map(|id| numeric_id::row_key(group, id, identity).to_vec()));
+        keys.extend(entity.head.id.map(|id| numeric_id::stored_row_key(group, id, identity).to_vec()));
         keys.extend(entity.head.version.map(|version| rows::version_key(group, version)));
         if let Some(target) = entity.head.target {
             let (_, label, _) = rows::parse_edge_key(&entity.key)?;

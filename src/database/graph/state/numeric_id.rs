@@ -11,7 +11,8 @@
 //!
 //! | table | key suffix | value |
 //! |---|---|---|
-//! | `2f` by stored or allocated id | id (u64), identity | |
+//! | `2f` by allocated id | id (u64), identity | |
+//! | `2f` by stored id | id (u64), the first 8 bytes of the identity | |
 //! | `39` next id | | the next serial number (u64). Repartitioning treats it as a key whose hash is the partition's number |
 
 use std::{
@@ -38,6 +39,8 @@ use crate::{
 
 /// Allocated ids are below this, so a double holds each exactly.
 const ID_LIMIT: i64 = 1 << 53;
+/// A derived id has this many bits of its identity.
+pub(crate) const DERIVED_BITS: u32 = 63;
 /// The ids that one partition can assign.
 const SERIALS: u64 = 1 << 36;
 /// Assigned ids are below this, and claimed ranges above.
@@ -47,6 +50,9 @@ const RANGE_IDS: i64 = 1 << 20;
 /// A generated key has 8 random bytes, 7 of the id, and 5 of a checksum that tells it from a user's key.
 const KEY_BYTES: usize = 20;
 const CHECKED_BYTES: usize = 15;
+/// The bytes of an identity in the row of a stored id. Clients cannot choose such an id, so only the few
+/// [incarnations](super::lineage) of an edge share one.
+const HINT_BYTES: usize = 8;
 /// Index rows that are written in one batch.
 const BACKFILL_ROWS: usize = 4096;
 
@@ -172,24 +178,38 @@ pub(crate) fn row_key(group: GroupId, id: i64, entity: Cid) -> [u8; KEY_PREFIX +
     rows::fixed_key(group, NUMERIC_ID, &[&id.to_be_bytes(), entity.digest()])
 }
 
-/// The identities that may belong to an entity of some kind with this id, each once.
+/// The row of a stored id. Every imported entity has one, so it is short: a reader completes the identity by a seek.
+pub(crate) fn stored_row_key(group: GroupId, id: i64, entity: Cid) -> [u8; KEY_PREFIX + 8 + HINT_BYTES] {
+    rows::fixed_key(group, NUMERIC_ID, &[&id.to_be_bytes(), &entity.digest()[..HINT_BYTES]])
+}
+
+/// The identities, each once, of the entities that may have this id, or whose identity begins with its low `bits`.
 pub(crate) fn candidates(
     view: &dyn ReadView,
     group: GroupId,
     kind: Kind,
     id: i64,
+    bits: u32,
 ) -> Result<Vec<Cid>, StoreError> {
     let mut found = Vec::new();
-    let Ok(bits) = u64::try_from(id) else { return Ok(found) };
+    let Ok(number) = u64::try_from(id) else { return Ok(found) };
     let table = if kind == Kind::Node { NODE } else { EDGE };
-    // A derived id lacks the last bit of the identity's first eight bytes.
-    let by_identity = KeyRange {
-        start: rows::key(group, table, &[&(bits << 1).to_be_bytes()]),
-        ..KeyRange::prefix(&rows::key(group, table, &[&(bits << 1 | 1).to_be_bytes()]))
-    };
-    let by_id =
-        (id < ID_LIMIT).then(|| KeyRange::prefix(&rows::key(group, NUMERIC_ID, &[&bits.to_be_bytes()])));
-    for range in by_id.into_iter().chain([by_identity]) {
+    let by_identity = |first: u64| rows::key(group, table, &[&first.to_be_bytes()]);
+    let low = number << (u64::BITS - bits);
+    let mut ranges =
+        vec![KeyRange { start: by_identity(low), ..KeyRange::prefix(&by_identity(low | u64::MAX >> bits)) }];
+    if id < ID_LIMIT {
+        let prefix = rows::key(group, NUMERIC_ID, &[&number.to_be_bytes()]);
+        view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |key, _| {
+            let identity = &key[prefix.len()..];
+            match identity.try_into() {
+                Ok(whole) => found.push(Cid::from_digest(whole)),
+                Err(_) => ranges.push(KeyRange::prefix(&rows::key(group, table, &[identity]))),
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    for range in ranges {
         view.scan(&range, Order::Ascending, &mut |key, _| {
             found.extend(key.last_chunk().copied().map(Cid::from_digest));
             ControlFlow::Continue(())
@@ -200,22 +220,18 @@ pub(crate) fn candidates(
     Ok(found)
 }
 
-/// An entity, live or deleted, whose allocated id is in a range.
-pub(crate) fn any_in(
-    view: &dyn ReadView,
-    group: GroupId,
-    ids: &Range<i64>,
-) -> Result<Option<Cid>, StoreError> {
+/// Whether an entity, live or deleted, has an allocated id in a range.
+pub(crate) fn is_any_in(view: &dyn ReadView, group: GroupId, ids: &Range<i64>) -> Result<bool, StoreError> {
     let key = |id: i64| rows::key(group, NUMERIC_ID, &[&id.to_be_bytes()]);
     let range = KeyRange { start: key(ids.start), ..KeyRange::prefix(&key(ids.end.saturating_sub(1))) };
-    let mut found = None;
+    let mut is_found = false;
     if !range.is_empty() {
-        view.scan(&range, Order::Ascending, &mut |key, _| {
-            found = key.last_chunk().copied().map(Cid::from_digest);
+        view.scan(&range, Order::Ascending, &mut |_, _| {
+            is_found = true;
             ControlFlow::Break(())
         })?;
     }
-    Ok(found)
+    Ok(is_found)
 }
 
 /// Writes the index rows that a released program has left out, when it restored or imported entities with allocated ids.

@@ -25,6 +25,9 @@ use crate::{
 
 /// A sink for rows, whose values come in parts.
 pub(crate) trait Rows {
+    /// Whether it drops all rows, so that index keys need not be hashed for it.
+    const DISCARDS: bool = false;
+
     /// Adds a new, immutable row.
     fn add(&mut self, key: &[u8], row: &[&[u8]]);
     /// Sets a row that later versions may replace.
@@ -226,18 +229,21 @@ impl Stored {
     }
 
     /// Like [`Self::begin_node`], without returning the entity.
-    pub(crate) fn write_node(
+    pub(crate) fn write_node<R: Rows>(
         group: GroupId,
         identity: Cid,
         block: &[u8],
         creation: Creation,
-        rows: &mut impl Rows,
+        rows: &mut R,
         digest: &mut Wrapping<u128>,
     ) {
         let key = rows::cid_key(group, rows::NODE, identity);
         let head = Head::first(creation, None);
         rows.set(&key, &head.row(block, &mut [0; _]), true);
         Self::begin(group, identity, &key, &head, block, rows, digest);
+        if R::DISCARDS {
+            return;
+        }
         if let Ok(Some(key)) = NodeBlock::key_of(block) {
             rows.add(&keys::row_key(group, key, identity), &[]);
         }
@@ -319,7 +325,7 @@ impl Stored {
         }
         self.write_head(rows, true);
         self.key_rows(group).iter().for_each(|key| rows.add(key, &[]));
-        head.id.inspect(|id| rows.add(&numeric_id::row_key(group, *id, identity), &[]));
+        head.id.inspect(|id| rows.add(&numeric_id::stored_row_key(group, *id, identity), &[]));
         self.index_version(group, self.version(), head.index, rows);
         let sum = version_sum(self.version(), head.when()).wrapping_add(id_sum(&self.key, head.id));
         *digest += sum;
@@ -344,7 +350,9 @@ impl Stored {
         rows: &mut impl Rows,
         digest: &mut Wrapping<u128>,
     ) {
-        if let Some(id) = head.id.or_else(|| numeric_id::in_block(block)) {
+        if let Some(id) = head.id {
+            rows.add(&numeric_id::stored_row_key(group, id, identity), &[]);
+        } else if let Some(id) = numeric_id::in_block(block) {
             rows.add(&numeric_id::row_key(group, id, identity), &[]);
         }
         let sum = version_sum(identity, head.when()).wrapping_add(id_sum(key, head.id));
@@ -355,12 +363,12 @@ impl Stored {
     ///
     /// # Errors
     /// If a row is damaged.
-    pub(crate) fn append(
+    pub(crate) fn append<R: Rows>(
         &mut self,
         group: GroupId,
         next: Next,
         block: Bytes,
-        rows: &mut impl Rows,
+        rows: &mut R,
         digest: &mut Wrapping<u128>,
     ) -> Result<(), StoreError> {
         let Next { version, generation, deleted, when, activation } = next;
@@ -372,7 +380,7 @@ impl Stored {
                 NodeBlock::key_of(&self.block).map_err(|_| StoreError::Damaged("a node's first block"))?;
             self.head.key = key.map(str::to_owned);
         }
-        if self.head.kind() == Kind::Node {
+        if self.head.kind() == Kind::Node && !R::DISCARDS {
             index::for_each_change(group, self.identity, [&self.block, &block], &mut |change, key| match (
                 change, timestamp,
             ) {

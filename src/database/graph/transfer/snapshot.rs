@@ -481,6 +481,8 @@ pub fn item_sum(version: u8, key: &[u8], value: &[u8]) -> u128 {
 struct DiscardRows;
 
 impl Rows for DiscardRows {
+    const DISCARDS: bool = true;
+
     fn add(&mut self, _: &[u8], _: &[&[u8]]) {}
 
     fn set(&mut self, _: &[u8], _: &[&[u8]], _: bool) {}

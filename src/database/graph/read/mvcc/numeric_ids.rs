@@ -9,7 +9,11 @@ use crate::{
     Cid, Kind,
     model::block::Identity,
     read::mvcc::{Found, executor::Executor},
-    state::{numeric_id, stored::Stored, transaction::Intent},
+    state::{
+        numeric_id::{self, DERIVED_BITS},
+        stored::Stored,
+        transaction::Intent,
+    },
 };
 
 /// A read of numeric ids. No response has a second page.
@@ -23,7 +27,7 @@ pub enum IdQuery {
     Nodes(Vec<i64>),
     /// The same for edges.
     Edges(Vec<i64>),
-    /// One entity of any time whose allocated id is in the range.
+    /// One empty result if an entity of any time has an allocated id in the range.
     AnyIn(Range<i64>),
 }
 
@@ -95,10 +99,9 @@ impl Executor<'_> {
                 }
             }
             IdQuery::AnyIn(ids) => {
-                let entity = numeric_id::any_in(self.view, self.group, ids)?;
-                self.response
-                    .found
-                    .extend(entity.map(|entity| Found::without_version(0, *entity.digest(), Vec::new())));
+                if numeric_id::is_any_in(self.view, self.group, ids)? {
+                    self.response.found.push(Found::without_version(0, Identity::default(), Vec::new()));
+                }
             }
         }
         Ok(())
@@ -111,7 +114,8 @@ impl Executor<'_> {
             IdQuery::Nodes(ids) | IdQuery::Edges(ids) => {
                 let mut named = Vec::new();
                 for id in ids {
-                    let candidates = numeric_id::candidates(self.view, self.group, query.kind(), *id)?;
+                    let candidates =
+                        numeric_id::candidates(self.view, self.group, query.kind(), *id, DERIVED_BITS)?;
                     named.extend(candidates.iter().map(Cid::digest));
                 }
                 Ok(named)
@@ -121,7 +125,7 @@ impl Executor<'_> {
     }
 
     fn seek_id(&mut self, of: u32, kind: Kind, id: i64) -> Result<(), StoreError> {
-        for identity in numeric_id::candidates(self.view, self.group, kind, id)? {
+        for identity in numeric_id::candidates(self.view, self.group, kind, id, DERIVED_BITS)? {
             let Some(entity) = self.latest(kind, identity)? else { continue };
             let own = numeric_id::allocated(self.view, &entity)?;
             if own.unwrap_or_else(|| numeric_id::derived(identity.digest())) == id
