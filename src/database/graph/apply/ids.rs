@@ -27,7 +27,7 @@ impl Applying<'_> {
         let (key, serial) = (next_key(self.group), self.next_id.unwrap_or(0).max(serial));
         let before = self.next_id.replace(serial);
         let before =
-            before.map_or(Before::Absent, |before| Before::Sum(row_sum(&key, &before.to_le_bytes())));
-        self.overlay.put(&key, &[&serial.to_le_bytes()], before);
+            || before.map_or(Before::Absent, |before| Before::Sum(row_sum(&key, &before.to_le_bytes())));
+        self.overlay.put_again(&key, &serial.to_le_bytes(), before);
     }
 }

@@ -98,6 +98,11 @@ impl Applying<'_> {
         self.prepare_single_write(false)?;
         self.overlay.reserve(new.len() * ROWS_PER_ENTRY);
         let (when, created) = (self.when(self.clock), new.len() as u32);
+        let kind = |edge: &Option<EdgeBlock>| if edge.is_some() { Kind::Edge } else { Kind::Node };
+        let mut changes = Vec::from_iter(new.iter().map(|(cid, _, edge)| (*cid, kind(edge))));
+        // Change rows in key order are appended to their memtable.
+        changes.sort_unstable_by_key(|(cid, _)| *cid);
+        changes.into_iter().for_each(|(cid, kind)| self.log_change(cid, kind, when, None));
         for (cid, block, edge) in new {
             let creation = Creation { when, id: self.assign_id() };
             if let Some(edge) = &edge {
@@ -115,7 +120,6 @@ impl Applying<'_> {
                 Stored::write_node(self.group, cid, block, creation, &mut self.overlay, &mut self.digest);
                 self.live_nodes.add(cid);
             }
-            self.log_change(cid, if edge.is_some() { Kind::Edge } else { Kind::Node }, when, None);
         }
         Ok(Outcome::Imported(created, self.clock))
     }

@@ -306,7 +306,7 @@ impl GraphOperation {
             Self::DeleteNode { .. } => 33,
             Self::DeleteEdge { .. } => 41,
             Self::UpdateNode { .. } | Self::CreateEdge { .. } | Self::UpdateEdge { .. } => {
-                let mut out = Vec::new();
+                let mut out = Vec::with_capacity(256);
                 self.encode_into(&mut out);
                 out.len()
             }

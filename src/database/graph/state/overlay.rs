@@ -180,6 +180,12 @@ impl<'s> Overlay<'s> {
         sum
     }
 
+    /// Like [`Self::put`], for a row that a batch may set many times. It is hashed only at the end.
+    pub(crate) fn put_again(&mut self, key: &[u8], value: &[u8], before: impl FnOnce() -> Before) {
+        let at = self.find(key).unwrap_or_else(|hash| self.touch(key, hash, before()));
+        self.rewrite(at, Some(&[value]));
+    }
+
     /// Sets a row whose previous value the caller does not know.
     pub(crate) fn replace(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         let at = self.load(key)?;

@@ -66,5 +66,10 @@ fn is_identical(before: &Map, now: &Map) -> bool {
         return kotoba_query::is_equal(&Value::Map(before.clone().into()), &Value::Map(now.clone().into()))
             == Some(true);
     }
-    matches!([before, now].map(postcard::to_vec), [Ok(before), Ok(now)] if before == now)
+    let is_same = |values: [&Value; 2]| match values {
+        [Value::Integer(before), Value::Integer(now)] => before == now,
+        [Value::String(before), Value::String(now)] => before == now,
+        _ => matches!(values.map(postcard::to_vec), [Ok(before), Ok(now)] if before == now),
+    };
+    before.keys().eq(now.keys()) && before.values().zip(now.values()).all(|pair| is_same(pair.into()))
 }

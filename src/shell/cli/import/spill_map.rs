@@ -10,7 +10,7 @@ use super::pages::Pages;
 use crate::files::no_room;
 
 /// About so much memory holds the newest entries.
-const BYTES: usize = if cfg!(test) { 512 } else { 8 << 20 };
+const BYTES: usize = if cfg!(test) { 512 } else { 32 << 20 };
 
 pub(super) type KeyHash = [u8; 16];
 

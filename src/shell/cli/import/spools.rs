@@ -17,6 +17,7 @@ use crate::files::spool::Spool;
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Named {
     /// The node that the files create for it, unless one exists.
+    #[serde(with = "serde_bytes")]
     pub(super) new: Option<[u8; 32]>,
     /// That node is only implied by an edge list.
     pub(super) is_implied: bool,

@@ -170,6 +170,11 @@ pub(super) fn truth(text: &str) -> Option<bool> {
 
 /// Normalizes a localized number. Text with a leading zero or plus is a code, not a number.
 pub(super) fn digits(text: &str, decimal: Decimal) -> Option<String> {
+    // Most cells are plain integers.
+    if matches!(text.as_bytes(), [b'1'..=b'9', rest @ ..] if rest.len() < 18 && rest.iter().all(u8::is_ascii_digit))
+    {
+        return Some(text.to_owned());
+    }
     if text.contains(|it| as_ascii(it) != it) {
         return digits(&String::from_iter(text.chars().map(as_ascii)), decimal);
     }

@@ -197,7 +197,7 @@ enum Shape {
 
 /// A key within its space.
 fn spaced(space: Option<&str>, key: &str) -> String {
-    space.map_or_else(|| key.to_owned(), |space| format!("{space}:{key}"))
+    space.map_or_else(|| key.to_owned(), |space| [space, ":", key].concat())
 }
 
 /// A list of strings as the cell of a table.
