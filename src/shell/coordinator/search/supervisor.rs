@@ -168,7 +168,13 @@ async fn inherit_files(manager: &TransactionManager, indexes: IndexDirectory, id
     let files = index_directory(databases.data_dir.as_ref(), previous)?.join(name_of(id));
     let rename =
         move || indexes.create().and_then(|()| std::fs::rename(files.path, indexes.join(name_of(id)).path));
-    manager.step(true, rename).await.ok()?.ok()
+    let renamed = manager.step(true, rename).await.ok()?;
+    if let Some(error) = renamed.as_ref().err().filter(|error| error.kind() != std::io::ErrorKind::NotFound) {
+        tracing::warn!(
+            "a search index is rebuilt after the repartitioning, because its files cannot be moved: {error}"
+        );
+    }
+    renamed.ok()
 }
 
 fn definitions(manager: &TransactionManager) -> Result<BTreeMap<IndexId, SearchIndex>, ClusterError> {
