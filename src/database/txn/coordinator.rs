@@ -55,6 +55,8 @@ pub struct Staging<W> {
     pub chunk_bytes: usize,
     /// No further chunk or page is proposed while this many bytes are in flight.
     pub window_bytes: usize,
+    /// A commit that writes one partition tries one phase with up to this many bytes, or one chunk.
+    pub one_phase_bytes: usize,
     /// Returns the size of a write in bytes.
     pub size: fn(&W) -> usize,
 }
@@ -193,7 +195,15 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// If nothing is written in the primary partition.
     #[must_use]
     pub fn new(plan: Plan<W>) -> Self {
-        Self::with_staging(plan, &Staging { chunk_bytes: usize::MAX, window_bytes: usize::MAX, size: |_| 0 })
+        Self::with_staging(
+            plan,
+            &Staging {
+                chunk_bytes: usize::MAX,
+                window_bytes: usize::MAX,
+                one_phase_bytes: usize::MAX,
+                size: |_| 0,
+            },
+        )
     }
 
     /// Begins a commit that is staged if it is large.
@@ -225,7 +235,8 @@ impl<W: Clone, R> Coordinator<W, R> {
             next: 0,
             outputs: VecDeque::new(),
         };
-        match reads.filter(|_| coordinator.parts.len() == 1 && !is_split) {
+        let fits_one_entry = !is_split || bytes <= staging.one_phase_bytes;
+        match reads.filter(|_| coordinator.parts.len() == 1 && fits_one_entry) {
             Some(LocalReads::Keys(reads)) => {
                 coordinator.commit_one_phase(false, |writes| Entry::OnePhase { from, reads, writes });
             }
@@ -503,7 +514,8 @@ impl<W: Clone, R> Coordinator<W, R> {
     }
 
     fn commit_one_phase(&mut self, is_coarse: bool, entry: impl FnOnce(Vec<W>) -> Entry<W, R>) {
-        let entry = entry(self.parts[&self.primary].chunks[0].writes.clone());
+        let chunks = self.parts[&self.primary].chunks.iter();
+        let entry = entry(chunks.flat_map(|chunk| &chunk.writes).cloned().collect());
         self.phase = Phase::Committing;
         self.propose(self.primary, entry, Purpose::OnePhase { is_coarse });
     }

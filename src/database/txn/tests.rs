@@ -163,7 +163,7 @@ fn staged(primary: usize, other: usize) -> Commit {
     };
     Coordinator::with_staging(
         plan,
-        &Staging { chunk_bytes: 10, window_bytes: 20, size: |write| *write as usize },
+        &Staging { chunk_bytes: 10, window_bytes: 20, one_phase_bytes: 30, size: |write| *write as usize },
     )
 }
 
@@ -198,6 +198,16 @@ fn a_large_write_set_is_locked_within_a_window_and_resolved_in_pages() {
         commit.on_outcome(number, outcome);
     }
     assert_eq!(only(&mut commit).2, Entry::Forget(attempt(5)));
+}
+
+#[test]
+fn several_chunks_try_one_phase_and_are_staged_if_that_is_inconclusive() {
+    let mut commit = staged(6, 0);
+    let (number, _, entry) = only(&mut commit);
+    assert_eq!(entry, Entry::OnePhase { from: Timestamp(5), reads: no_reads(), writes: vec![5; 6] });
+    commit.on_outcome(number, Outcome::Inconclusive);
+    let holder = Holder { attempt: attempt(5), primary: PRIMARY };
+    assert_eq!(only(&mut commit).2, Entry::Lock { holder, writes: vec![5; 2] });
 }
 
 #[test]

@@ -64,7 +64,9 @@ impl CommitPlan {
         let (Plan { from, primary, writes, reads, .. }, context) = (&self.plan, &self.rules.context);
         let since = context.append_counts.filter(|_| writes.len() == 1 && reads.is_none())?;
         let writes = &writes[primary];
-        if writes.len() > 1 && writes.iter().map(Write::size).sum::<usize>() > staging().chunk_bytes {
+        if writes.len() > 1
+            && writes.iter().map(Write::entry_bytes_max).sum::<usize>() > staging().one_phase_bytes
+        {
             return None;
         }
         let condition = SingleNodeCommit {

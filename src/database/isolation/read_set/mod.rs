@@ -185,8 +185,8 @@ impl Reads {
         properties: &PropertySet,
     ) -> Option<LocalReads> {
         let (partition, writes) = writes.first_key_value().filter(|_| writes.len() == 1)?;
-        let is_one_chunk = writes.iter().map(Write::size).sum::<usize>() <= staging().chunk_bytes;
-        if !is_one_chunk || writes.iter().any(Write::deletes_node) && !mutant!(TimestampedCommitDeletesNode) {
+        let fits = writes.iter().map(Write::entry_bytes_max).sum::<usize>() <= staging().one_phase_bytes;
+        if !fits || writes.iter().any(Write::deletes_node) && !mutant!(TimestampedCommitDeletesNode) {
             return None;
         }
         let mut keys = ReadKeys { predicates: Predicates::default(), properties: properties.clone() };

@@ -104,13 +104,17 @@ pub struct Write {
 /// Bytes of a staged commit that may be in flight. Other requests wait behind them in the applier.
 const WINDOW_BYTES: usize = 2 << 20;
 
+/// Bytes of a one-phase commit, as many as in an import's batch. Writing and resolving intents would double its cost.
+const ONE_PHASE_BYTES: usize = 4 << 20;
+
 /// How coordinators split a write set, from feature level 8.
 #[must_use]
 pub fn staging() -> Staging<Write> {
     Staging {
         chunk_bytes: bound!(TRANSACTION_CHUNK_BYTES, 250),
         window_bytes: bound!(WINDOW_BYTES, 300),
-        size: Write::size,
+        one_phase_bytes: bound!(ONE_PHASE_BYTES, 250),
+        size: Write::entry_bytes_max,
     }
 }
 
@@ -128,6 +132,13 @@ impl Write {
     #[must_use]
     pub fn size(&self) -> usize {
         self.block.len() + self.then.as_ref().map_or(0, Vec::len) + Self::OVERHEAD_BYTES
+    }
+
+    /// An upper bound of its bytes in a log entry. [`Self::size`] is none if an edge has a long type.
+    #[must_use]
+    pub fn entry_bytes_max(&self) -> usize {
+        const LENGTHS_BYTES: usize = 16;
+        self.size() + (self.place.0.len() + LENGTHS_BYTES).saturating_sub(Self::OVERHEAD_BYTES)
     }
 
     /// Whether the write deletes a node.

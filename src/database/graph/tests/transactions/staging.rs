@@ -80,3 +80,17 @@ fn an_earlier_level_has_neither_chunks_nor_pages() {
     let effects = partition.bench.apply(&[(index, Term(1), &payload)]);
     assert_eq!(effects, [(index, Effect::Operation(Err(GraphError::Malformed)))]);
 }
+
+#[test]
+fn a_one_phase_commit_fits_in_a_forwarded_entry_whatever_its_edge_types() {
+    use kotoba_base::limits::{LABEL_BYTES_MAX, TRANSACTION_BYTES_MAX};
+
+    use crate::transaction::{RowKey, Write, staging};
+
+    for label in ["A".to_owned(), "A".repeat(LABEL_BYTES_MAX)] {
+        let place = RowKey::edge(crate::Cid::of(b"source"), &label, crate::Cid::of(b"edge"));
+        let write = Write { place, block: vec![0; 120], then: None };
+        let count = staging().one_phase_bytes / (staging().size)(&write);
+        assert!(count * postcard::to_vec(&write).unwrap().len() <= TRANSACTION_BYTES_MAX / 2);
+    }
+}
