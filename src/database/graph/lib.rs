@@ -56,7 +56,7 @@ pub use self::{
     },
 };
 pub use self::{
-    apply::{import, is_client_write},
+    apply::{import, is_client_write, is_coordinated},
     read::{conflict, feed, mvcc, read_set, validation},
     state::{commit, digest, guard, numeric_id, seal, single, transaction},
     transfer::{archive, copy, cut, snapshot},

@@ -11,8 +11,8 @@ use crate::{
     apply::import::ImportEntry,
     history::HistoryEntry,
     model::command::{
-        Decoded, ExecuteRef, KIND_COMMIT_HEADER, KIND_COPY, KIND_DEFINE, KIND_EXTRAS, KIND_SEAL, VerifyId,
-        split_prefix,
+        Decoded, ExecuteRef, KIND_COMMIT_HEADER, KIND_COPY, KIND_DEFINE, KIND_EXTRAS, KIND_IMPORT, KIND_SEAL,
+        KIND_TRANSACTION, VERSION, VerifyId, split_prefix, split_session,
     },
     state::{
         guard::{CommitHeader, ConstraintSet},
@@ -79,6 +79,15 @@ pub fn is_client_write(group: GroupId, proposal: &[u8]) -> bool {
         Some(Entry::Execute(..) | Entry::Import(..)) | None => true,
         Some(_) => false,
     }
+}
+
+/// Whether a proposal is a step of a commit or an import, and so comes from a coordinator. It is not decoded.
+#[must_use]
+pub fn is_coordinated(proposal: &[u8]) -> bool {
+    let entry = crate::commit::Preamble::split(proposal).1;
+    // An entry that only advances the clock has no client.
+    matches!(entry, [VERSION, KIND_COMMIT_HEADER | KIND_IMPORT, ..])
+        || split_session(KIND_TRANSACTION, entry).is_some_and(|(client, ..)| !client.is_empty())
 }
 
 /// Splits off an entry's prefix, if it has one and the level allows it.

@@ -25,7 +25,7 @@ use std::{
 };
 
 use bytes::Bytes;
-pub use entry::is_client_write;
+pub use entry::{is_client_write, is_coordinated};
 pub use kotoba_base::limits::ENTITY_BYTES_MAX;
 use kotoba_base::{hashed::HashSet, level::FeatureLevel};
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};

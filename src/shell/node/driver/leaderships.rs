@@ -1,6 +1,6 @@
 //! Leader balancing. Each group has a [preferred leader](preferred_leaders) among the nodes that do not
 //! [delay elections](kotoba_rpc::types::RaftTuning::election_delay). Once the cluster has been stable for a while after a node joined,
-//! returned or recovered, other leaders transfer their groups to it, one at a time.
+//! returned or recovered, other leaders transfer their groups to it, one at a time. A [workload](super::workload) overrides that choice.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,10 +8,13 @@ use kotoba_consensus::raft::{GroupId, Input, PeerId, ReplicaId, RoleKind, Transf
 use kotoba_placement::{ReplicaPlace, balance::preferred_leaders, database::LayoutId};
 use tokio::time::Instant;
 
-use super::Driver;
+use super::{Driver, workload::Workload};
 
 /// How long the cluster must be stable, in election timeouts: half a minute with the default settings.
 const STABLE_ELECTIONS: u32 = 50;
+
+/// The windows of a workload in that time.
+const WORKLOAD_WINDOWS: u32 = 3;
 
 /// Transfers per round for groups of non-default databases, of which there may be thousands.
 const DATABASE_TRANSFERS: usize = 16;
@@ -28,6 +31,8 @@ pub(super) struct Leaderships {
     preferred: BTreeMap<GroupId, PeerId>,
     /// The map's epoch, the feature level and the nodes with an election delay, from which `preferred` was computed.
     basis: (u64, Vec<PeerId>),
+    /// By control group: the database's only partition, and its workload since this node has led both.
+    workloads: BTreeMap<GroupId, (GroupId, Workload)>,
 }
 
 impl Leaderships {
@@ -58,10 +63,48 @@ fn track<K: Copy + Ord>(since: &mut BTreeMap<K, Instant>, now: Instant, present:
 }
 
 impl<V: Send + 'static> Driver<V> {
+    /// Counts a proposal toward its database's workload, if it belongs to a commit or an import.
+    pub(super) fn count_commit(&mut self, group: GroupId, entry: &[u8], coordinator: PeerId) {
+        let Some(state) = self.groups.get(&group).filter(|state| state.layout.partitions == 1) else {
+            return;
+        };
+        let control = state.layout.group(GroupId::META);
+        let leads_both =
+            state.hint.leads() && self.groups.get(&control).is_some_and(|state| state.hint.leads());
+        if leads_both && kotoba_graph::is_coordinated(entry) {
+            let (now, window) = (Instant::now(), self.stable_time() / WORKLOAD_WINDOWS);
+            let (partition, workload) =
+                self.leaderships.workloads.entry(control).or_insert_with(|| (group, Workload::new(now)));
+            *partition = group;
+            workload.count(now, window, self.shared.peer, coordinator);
+        }
+    }
+
+    /// The node that the workload wants to lead a group. It must be able to lead both the partition and the oracle.
+    fn favourite(&self, group: GroupId, now: Instant) -> Option<PeerId> {
+        let control = self.groups.get(&group)?.layout.group(GroupId::META);
+        let (partition, workload) = self.leaderships.workloads.get(&control)?;
+        let peer = workload.favourite(now).filter(|peer| !self.has_election_delay(*peer))?;
+        let qualifies = |group: &GroupId| match peer == self.shared.peer {
+            true => self.groups.get(group).is_some_and(|state| state.hint.leads()),
+            false => {
+                self.meta.map.group(*group).is_some_and(|it| it.data_voters().any(|place| place.peer == peer))
+            }
+        };
+        let both = [control, *partition];
+        (both.contains(&group) && both.iter().all(qualifies)).then_some(peer)
+    }
+
+    fn preferred_leader(&self, group: GroupId, now: Instant) -> Option<PeerId> {
+        self.favourite(group, now).or_else(|| self.leaderships.preferred.get(&group).copied())
+    }
+
     /// Transfers a few of the groups that another node should lead.
     pub(super) fn spread_leaderships(&mut self, groups: &[GroupId]) {
         let now = Instant::now();
         self.update_preferred_leaders();
+        let window = self.stable_time() / WORKLOAD_WINDOWS;
+        self.leaderships.workloads.retain(|_, (_, workload)| !workload.is_stale(now, window));
         let peers = self.meta.active().map(|(peer, _)| peer);
         let is_fit =
             |peer: &PeerId| self.peers.is_connected(*peer) && self.shared.health.borrow().is_fit(*peer);
@@ -73,8 +116,7 @@ impl<V: Send + 'static> Driver<V> {
                 .is_some_and(|replica| replica.role().role == RoleKind::Leader)
         };
         let may_move = |group: &GroupId| {
-            LayoutId::of(*group).is_genesis()
-                || self.leaderships.preferred.get(group) != Some(&self.shared.peer)
+            LayoutId::of(*group).is_genesis() || self.preferred_leader(*group, now) != Some(self.shared.peer)
         };
         let led: Vec<GroupId> = groups.iter().copied().filter(leads).filter(may_move).collect();
         self.leaderships.observe(now, &connected, &led);
@@ -122,8 +164,8 @@ impl<V: Send + 'static> Driver<V> {
         let is_skipped =
             |peer| self.settings.replica.has_election_delay() && !self.shared.health.borrow().is_fit(peer);
         let willing = |place: &&ReplicaPlace| !self.has_election_delay(place.peer) && !is_skipped(place.peer);
-        let preferred = self.leaderships.preferred.get(&group);
-        let preferred = descriptor.data_voters().filter(|place| Some(&place.peer) == preferred);
+        let preferred = self.preferred_leader(group, now);
+        let preferred = descriptor.data_voters().filter(|place| Some(place.peer) == preferred);
         let first = preferred.chain(descriptor.data_voters()).find(willing);
         let first = first.or_else(|| descriptor.data_voters().next())?;
         if first.peer == self.shared.peer {

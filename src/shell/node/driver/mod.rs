@@ -35,6 +35,7 @@ pub(crate) mod threads;
 mod transfers;
 mod unary;
 pub mod watcher;
+mod workload;
 
 use std::{
     collections::BTreeMap,
@@ -417,11 +418,18 @@ impl<V: Send + 'static> Driver<V> {
             Command::Propose { group, entry, responder } => {
                 self.enqueue_proposal(group, entry, WriteScope::All, responder);
             }
+            Command::Forwarded { from, group, entry, responder } => {
+                self.count_commit(group, &entry, from);
+                self.enqueue_proposal(group, entry, WriteScope::All, responder);
+            }
             Command::Enter { group, entry, changes, single_node, reply } => match single_node.as_deref() {
                 Some((single_node, read)) => {
                     self.propose_single_node(group, entry, changes, *single_node, read, reply);
                 }
-                None => self.enqueue_proposal(group, entry, changes, Responder::One(reply)),
+                None => {
+                    self.count_commit(group, &entry, self.shared.peer);
+                    self.enqueue_proposal(group, entry, changes, Responder::One(reply));
+                }
             },
             Command::Read { group, mode, until, reply } => self.begin_read(group, mode, until, None, reply),
             Command::WaitApplied { group, index, reply } => self.await_applied(group, index, reply),

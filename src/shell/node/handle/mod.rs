@@ -58,6 +58,8 @@ use self::{
 pub enum Command {
     /// Append an entry to a group's log. Replies when it is applied locally, or has failed.
     Propose { group: GroupId, entry: Bytes, responder: Responder },
+    /// Like `Propose`, for another node's entry.
+    Forwarded { from: PeerId, group: GroupId, entry: Bytes, responder: Responder },
     /// Like `Propose`, for an entry of a transaction that this node coordinates. With `single_node`, which names the partitions that
     /// were read, it is refused unless that commit holds and this node is the only voter of all partitions.
     Enter {
@@ -128,6 +130,7 @@ impl Command {
         let map = |group: &mut GroupId| *group = layout.group(*group);
         match self {
             Self::Propose { group, .. }
+            | Self::Forwarded { group, .. }
             | Self::Read { group, .. }
             | Self::WaitApplied { group, .. }
             | Self::LeaderTimestamp { group, .. }

@@ -35,14 +35,14 @@ impl ForwardedWrites {
 }
 
 impl ForwardHandler for ForwardedWrites {
-    fn handle(&self, _from: PeerId, forwards: Vec<Forward>, reply: ForwardReplier) {
+    fn handle(&self, from: PeerId, forwards: Vec<Forward>, reply: ForwardReplier) {
         let (to, answers) = mpsc::unbounded_channel();
         let mut partitions = Vec::with_capacity(forwards.len());
         for forward in forwards {
             let place = partitions.len() as u64;
             partitions.push((forward.id, PartitionId(forward.partition)));
             let responder = Responder::Many(place, to.clone());
-            self.propose(PartitionId(forward.partition), forward.command, responder);
+            self.propose(from, PartitionId(forward.partition), forward.command, responder);
         }
         drop(to);
         let routing = Arc::clone(&self.routing);
@@ -51,7 +51,7 @@ impl ForwardHandler for ForwardedWrites {
 }
 
 impl ForwardedWrites {
-    fn propose(&self, partition: PartitionId, entry: bytes::Bytes, responder: Responder) {
+    fn propose(&self, from: PeerId, partition: PartitionId, entry: bytes::Bytes, responder: Responder) {
         // The driver refuses the groups of a database that this node has not heard of yet.
         let known =
             partition.0 < self.routing.meta().map.partition_count || database_group(partition).is_some();
@@ -63,15 +63,15 @@ impl ForwardedWrites {
         if !self.handle.shared.is_migrated() {
             return responder.answer(Err(RequestError::NotHere));
         }
-        let proposal = Command::Propose { group: partition.group(), entry, responder };
+        let proposal = Command::Forwarded { from, group: partition.group(), entry, responder };
         match self.handle.commands.try_send(proposal) {
             Ok(()) => {}
-            Err(mpsc::error::TrySendError::Full(Command::Propose { responder, .. })) => {
+            Err(mpsc::error::TrySendError::Full(Command::Forwarded { responder, .. })) => {
                 let reason = Refusal::Busy(kotoba_consensus::raft::BusyReason::UncommittedBytes);
                 responder.answer(Err(RequestError::Refused(reason)));
             }
             Err(error) => {
-                if let Command::Propose { responder, .. } = error.into_inner() {
+                if let Command::Forwarded { responder, .. } = error.into_inner() {
                     responder.answer(Err(RequestError::NotHere));
                 }
             }
