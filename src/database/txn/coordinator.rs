@@ -6,8 +6,8 @@
 //!
 //! A commit that writes one partition may skip `Locking`, and return to it if its one entry is inconclusive.
 //!
-//! A large write set is *staged*: it is locked in chunks and resolved in pages, with a bounded window in flight, so that no log entry
-//! is large and other transactions can interleave.
+//! A large write set that needs locks is *staged*: it is locked in chunks and resolved in pages, with a bounded window in flight, so
+//! that other transactions can interleave.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},

@@ -183,7 +183,7 @@ pub(crate) fn stored_row_key(group: GroupId, id: i64, entity: Cid) -> [u8; KEY_P
     rows::fixed_key(group, NUMERIC_ID, &[&id.to_be_bytes(), &entity.digest()[..HINT_BYTES]])
 }
 
-/// The identities, each once, of the entities that may have this id, or whose identity begins with its low `bits`.
+/// The distinct identities of the entities that may have this id. An id that is not indexed is the first `bits` bits of an identity.
 pub(crate) fn candidates(
     view: &dyn ReadView,
     group: GroupId,

@@ -108,7 +108,7 @@ impl HashMemtable {
     fn sort(&self) -> Vec<Place> {
         let key_at = |place| self.records.row(place).key;
         let mut rows = Vec::from_iter(self.places.values().map(|&place| (0, place)));
-        // The first pass then reads the records sequentially.
+        // Reading the records in hash order would cost a cache miss for each.
         rows.sort_unstable_by_key(|(_, place)| (place.chunk, place.offset));
         let mut unsorted = vec![(0..rows.len(), 0)];
         while let Some((range, depth)) = unsorted.pop() {

@@ -13,7 +13,7 @@ use super::{Driver, workload::Workload};
 /// How long the cluster must be stable, in election timeouts: half a minute with the default settings.
 const STABLE_ELECTIONS: u32 = 50;
 
-/// The windows of a workload in that time.
+/// A workload is sampled in this many windows per [`STABLE_ELECTIONS`], so a new leader completes one before it may be moved.
 const WORKLOAD_WINDOWS: u32 = 3;
 
 /// Transfers per round for groups of non-default databases, of which there may be thousands.
@@ -81,10 +81,10 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     /// The node that the workload wants to lead a group. It must be able to lead both the partition and the oracle.
-    fn favourite(&self, group: GroupId, now: Instant) -> Option<PeerId> {
+    fn workload_leader(&self, group: GroupId, now: Instant) -> Option<PeerId> {
         let control = self.groups.get(&group)?.layout.group(GroupId::META);
         let (partition, workload) = self.leaderships.workloads.get(&control)?;
-        let peer = workload.favourite(now).filter(|peer| !self.has_election_delay(*peer))?;
+        let peer = workload.leader(now).filter(|peer| !self.has_election_delay(*peer))?;
         let qualifies = |group: &GroupId| match peer == self.shared.peer {
             true => self.groups.get(group).is_some_and(|state| state.hint.leads()),
             false => {
@@ -96,7 +96,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn preferred_leader(&self, group: GroupId, now: Instant) -> Option<PeerId> {
-        self.favourite(group, now).or_else(|| self.leaderships.preferred.get(&group).copied())
+        self.workload_leader(group, now).or_else(|| self.leaderships.preferred.get(&group).copied())
     }
 
     /// Transfers a few of the groups that another node should lead.

@@ -19,12 +19,12 @@ pub(super) struct Workload {
     began: Instant,
     commits: BTreeMap<PeerId, u32>,
     /// The node that should lead, and until when.
-    favourite: Option<(PeerId, Instant)>,
+    leader: Option<(PeerId, Instant)>,
 }
 
 impl Workload {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { began: now, commits: BTreeMap::new(), favourite: None }
+        Self { began: now, commits: BTreeMap::new(), leader: None }
     }
 
     /// Counts a commit on the leader `own`.
@@ -42,21 +42,21 @@ impl Workload {
         let is_busy = is_recent && total >= bound!(COMMITS_MIN, 2);
         let dominant =
             commits.into_iter().find(|(_, count)| *count >= total - total / 4).map(|(peer, _)| peer);
-        if dominant == Some(own) && (is_busy || self.favourite(now) == dominant) {
-            self.favourite = Some((own, now + HOLD_WINDOWS * window));
+        if dominant == Some(own) && (is_busy || self.leader(now) == dominant) {
+            self.leader = Some((own, now + HOLD_WINDOWS * window));
         } else if is_busy {
-            self.favourite = dominant.map(|peer| (peer, now + 2 * window));
+            self.leader = dominant.map(|peer| (peer, now + 2 * window));
         }
     }
 
     /// The node that has recently coordinated three quarters of the commits.
-    pub(super) fn favourite(&self, now: Instant) -> Option<PeerId> {
-        self.favourite.filter(|(_, until)| now < *until).map(|(peer, _)| peer)
+    pub(super) fn leader(&self, now: Instant) -> Option<PeerId> {
+        self.leader.filter(|(_, until)| now < *until).map(|(peer, _)| peer)
     }
 
     /// Whether forgetting it would change nothing.
     pub(super) fn is_stale(&self, now: Instant, window: Duration) -> bool {
-        self.favourite(now).is_none() && now >= self.began + 2 * window
+        self.leader(now).is_none() && now >= self.began + 2 * window
     }
 }
 
@@ -68,8 +68,8 @@ mod tests {
     const OWN: PeerId = PeerId(1);
     const OTHER: PeerId = PeerId(2);
 
-    /// The favourite after each phase: its seconds, its commits a second, and their coordinators in turn.
-    fn favourites<const N: usize>(phases: [(u32, u32, &[PeerId]); N]) -> [Option<PeerId>; N] {
+    /// The leader after each phase: its seconds, its commits a second, and their coordinators in turn.
+    fn leaders<const N: usize>(phases: [(u32, u32, &[PeerId]); N]) -> [Option<PeerId>; N] {
         let mut now = Instant::now();
         let mut workload = Workload::new(now);
         phases.map(|(seconds, rate, coordinators)| {
@@ -77,30 +77,26 @@ mod tests {
                 workload.count(now + Duration::from_secs(number.into()) / rate, WINDOW, OWN, *coordinator);
             }
             now += Duration::from_secs(seconds.into());
-            workload.favourite(now)
+            workload.leader(now)
         })
     }
 
     #[tokio::test]
     async fn only_a_busy_and_dominant_coordinator_attracts_the_leader() {
         assert_eq!(
-            favourites([(9, 500, &[OTHER]), (2, 500, &[OTHER]), (21, 0, &[])]),
+            leaders([(9, 500, &[OTHER]), (2, 500, &[OTHER]), (21, 0, &[])]),
             [None, Some(OTHER), None]
         );
-        assert_eq!(favourites([(60, 9, &[OTHER])]), [None]);
-        assert_eq!(favourites([(60, 500, &[OTHER, OTHER, OWN])]), [None]);
-        assert_eq!(
-            favourites([(1, 500, &[OTHER]), (60, 0, &[]), (1, 1, &[OTHER])]),
-            [None; 3],
-            "an old burst"
-        );
+        assert_eq!(leaders([(60, 9, &[OTHER])]), [None]);
+        assert_eq!(leaders([(60, 500, &[OTHER, OTHER, OWN])]), [None]);
+        assert_eq!(leaders([(1, 500, &[OTHER]), (60, 0, &[]), (1, 1, &[OTHER])]), [None; 3], "an old burst");
     }
 
     #[tokio::test]
     async fn a_leader_stays_through_pauses_until_the_workload_moves() {
         let (busy, own) = ((11, 500, &[OWN][..]), Some(OWN));
-        assert_eq!(favourites([busy, (200, 0, &[]), (600, 1, &[OWN]), (301, 0, &[])]), [own, own, own, None]);
-        assert_eq!(favourites([busy, (20, 500, &[OTHER])]), [own, Some(OTHER)]);
-        assert_eq!(favourites([busy, (20, 500, &[OTHER, OWN])]), [own, None]);
+        assert_eq!(leaders([busy, (200, 0, &[]), (600, 1, &[OWN]), (301, 0, &[])]), [own, own, own, None]);
+        assert_eq!(leaders([busy, (20, 500, &[OTHER])]), [own, Some(OTHER)]);
+        assert_eq!(leaders([busy, (20, 500, &[OTHER, OWN])]), [own, None]);
     }
 }

@@ -104,7 +104,7 @@ pub struct Write {
 /// Bytes of a staged commit that may be in flight. Other requests wait behind them in the applier.
 const WINDOW_BYTES: usize = 2 << 20;
 
-/// Bytes of a one-phase commit, as many as in an import's batch. Writing and resolving intents would double its cost.
+/// The largest one-phase commit. It saves writing and resolving intents, and is no larger than an import's batch.
 const ONE_PHASE_BYTES: usize = 4 << 20;
 
 /// How coordinators split a write set, from feature level 8.
@@ -134,7 +134,7 @@ impl Write {
         self.block.len() + self.then.as_ref().map_or(0, Vec::len) + Self::OVERHEAD_BYTES
     }
 
-    /// An upper bound of its bytes in a log entry. [`Self::size`] is none if an edge has a long type.
+    /// An upper bound of its bytes in a log entry. [`Self::size`] underestimates an edge with a long type.
     #[must_use]
     pub fn entry_bytes_max(&self) -> usize {
         const LENGTHS_BYTES: usize = 16;
